@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/replicas"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/warm"
 )
@@ -83,7 +84,7 @@ func verifyCommand() *cobra.Command {
 	scrub := c.Flags().Bool("scrub", false, "also read all content, and repair corrupt blocks from other replicas")
 	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
-		return in.Verify(ctx, args[0], *scrub, *limit)
+		return replicas.Verify(ctx, in, args[0], *scrub, *limit)
 	})
 }
 
@@ -96,7 +97,9 @@ func warmCommand() *cobra.Command {
 func drainCheckCommand() *cobra.Command {
 	c := &cobra.Command{Use: "drain-check NODE", Short: "Check whether all volumes keep quorum if a node is drained",
 		Example: "  kubectl remora drain-check n1"}
-	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error { return in.DrainCheck(ctx, args[0]) })
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return replicas.DrainCheck(ctx, in, args[0])
+	})
 }
 
 func evacuateCommand() *cobra.Command {
@@ -105,7 +108,7 @@ func evacuateCommand() *cobra.Command {
 	cancel := c.Flags().Bool("cancel", false, "cancel the evacuation")
 	wait := c.Flags().Duration("wait", 0, "how long to wait for the node to have no replicas; fail if any remain")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
-		return in.Evacuate(ctx, args[0], *cancel, *wait)
+		return replicas.Evacuate(ctx, in, args[0], *cancel, *wait)
 	})
 }
 

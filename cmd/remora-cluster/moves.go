@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/replicas"
 	"github.com/remora-storage/remora/volume/placement"
 )
 
@@ -27,7 +28,7 @@ replica leaves only after the new one is complete. DISK is the path of one of th
 		if m.To, m.Disk, _ = strings.Cut(m.To, ":"); m.From == "" || m.To == "" {
 			return errors.New("both --from and --to need a node; usage: " + c.UseLine())
 		}
-		return in.Move(ctx, args[0], m, *wait)
+		return replicas.Move(ctx, in, args[0], m, *wait)
 	})
 }
 
@@ -45,8 +46,8 @@ namespaces (docs/operate/placement.md). The controller makes the moves of its ow
 			return errors.New("--policy off moves nothing; allowed: pressure and even")
 		}
 		if *dryRun {
-			return in.PrintPlan(ctx, policy)
+			return replicas.PrintPlan(ctx, in, policy)
 		}
-		return in.Rebalance(ctx, policy, *wait)
+		return replicas.Rebalance(ctx, in, policy, *wait)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/standbys"
 	"github.com/remora-storage/remora/cmd/internal/observe"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/cmd/internal/ui"
@@ -77,7 +78,7 @@ func (s withReplicaStatus) Status(ctx context.Context) (status.Report, error) {
 
 // Standbys implements ui.Standbys.
 func (s withReplicaStatus) Standbys(ctx context.Context) (rows []ui.Standby, _ error) {
-	all, err := s.cluster.Standbys(ctx, admin.Selection{})
+	all, err := standbys.Standbys(ctx, &s.cluster, standbys.Selection{})
 	for _, r := range all {
 		rows = append(rows, ui.Standby{Claim: r.Claim, Role: string(r.Role), ActiveSite: r.ActiveSite, Until: r.Until(), Lag: r.Lag(),
 			LocalCopy: r.LocalCopy, Message: r.Message})

@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/snapshots"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 )
 
 func snapshotRevertCommand() *cobra.Command {
-	var r admin.RevertRequest
+	var r snapshots.RevertRequest
 	var at string
 	var cancel bool
 	c := &cobra.Command{
@@ -47,9 +48,9 @@ to that snapshot.`,
 	}
 	inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		if cancel {
-			return in.CancelRevert(ctx, args[0])
+			return snapshots.CancelRevert(ctx, in, args[0])
 		}
-		return in.Revert(ctx, r)
+		return snapshots.Revert(ctx, in, r)
 	})
 	c.Flags().StringVar(&at, "at", "", "revert to this `TIME`, such as 2026-03-01T14:05:00Z or -10m; the class needs ship")
 	c.Flags().BoolVar(&r.Restart, "restart", false, "delete the pods that use the volumes, so that the revert can begin")

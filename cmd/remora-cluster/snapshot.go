@@ -9,9 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/snapshots"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
+	"github.com/remora-storage/remora/tiering/browse"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -52,9 +54,9 @@ VOLUME.remora.dev/from: "@NAME".`,
 			wait = 0
 		}
 		if r.Group == nil {
-			return in.SnapshotVolume(c.Context(), r.Volume, r.Name, r.Full, wait)
+			return snapshots.SnapshotVolume(c.Context(), in.Cluster, r.Volume, r.Name, r.Full, wait)
 		}
-		return in.CreateSnapshot(c.Context(), r.Name, *r.Group, wait)
+		return snapshots.CreateSnapshot(c.Context(), in.Cluster, r.Name, *r.Group, wait)
 	})
 	c.Flags().DurationVar(&wait, "wait", time.Hour,
 		"how long to wait for the upload to finish; with 0 or --no-wait, exit before the snapshot is taken")
@@ -75,11 +77,11 @@ administrator's permissions.`,
 	}
 	c := snapshotcli.ListCommand(help, func(c *cobra.Command, volume string, asJSON bool) error {
 		if deleted {
-			return in.OrphanedSnapshots(c.Context(), volume, asJSON)
+			return snapshots.OrphanedSnapshots(c.Context(), in.Cluster, volume, asJSON)
 		} else if all {
 			in.Namespace = ""
 		}
-		return in.Snapshots(c.Context(), volume, asJSON)
+		return snapshots.Snapshots(c.Context(), in.Cluster, volume, asJSON)
 	})
 	c.Flags().BoolVarP(&all, "all-namespaces", "A", false, "list snapshots in all namespaces")
 	c.Flags().BoolVar(&deleted, "deleted-namespaces", false, "list the snapshots that deleted namespaces have left in the buckets")
@@ -137,7 +139,7 @@ func snapshotShowCommand() *cobra.Command {
 	var in connection
 	help := snapshotcli.Help{Example: "  kubectl remora snapshot show monday -n shop\n  kubectl remora snapshot show data-db-0@1 -o json"}
 	return in.addTo(snapshotcli.ShowCommand(help, func(c *cobra.Command, snapshot string, asJSON bool) error {
-		return in.ShowSnapshot(c.Context(), snapshot, asJSON)
+		return snapshots.ShowSnapshot(c.Context(), in.Cluster, snapshot, asJSON)
 	}))
 }
 
@@ -145,7 +147,9 @@ func snapshotDiffCommand() *cobra.Command {
 	c := snapshotcli.DiffCommand("kubectl remora")
 	c.Long += "\n\nA running pod must use the Volume or claim, and you need permission to port-forward to that pod."
 	inCluster(c, func(_ context.Context, in *admin.Cluster, args []string) error {
-		return snapshotcli.RunDiff(c, args, in.DiffSnapshots)
+		return snapshotcli.RunDiff(c, args, func(ctx context.Context, volume, older, newer string, report func(browse.Change) error) error {
+			return snapshots.DiffSnapshots(ctx, in, volume, older, newer, report)
+		})
 	})
 	return progress.Wrap(c, "comparing the snapshots")
 }
@@ -163,7 +167,7 @@ another cluster uses the same bucket and has a namespace of that name, these are
   kubectl remora snapshot delete --all -n former-shop`,
 	}
 	c := snapshotcli.DeleteCommand(help, func(c *cobra.Command, snapshot string) error {
-		return in.DeleteSnapshot(c.Context(), snapshot)
+		return snapshots.DeleteSnapshot(c.Context(), in.Cluster, snapshot)
 	})
 	all := c.Flags().Bool("all", false, "delete all snapshots of the deleted namespace that -n names")
 	checkOne, deleteOne := c.Args, c.RunE
@@ -177,7 +181,7 @@ another cluster uses the same bucket and has a namespace of that name, these are
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *all {
-			return in.DeleteOrphanedSnapshots(c.Context())
+			return snapshots.DeleteOrphanedSnapshots(c.Context(), in.Cluster)
 		}
 		return deleteOne(c, args)
 	}
@@ -186,7 +190,7 @@ another cluster uses the same bucket and has a namespace of that name, these are
 
 func restoreCommand() *cobra.Command {
 	var in connection
-	var r admin.RestoreRequest
+	var r snapshots.RestoreRequest
 	help := snapshotcli.Help{
 		Long: `Create a PersistentVolumeClaim that is restored from a snapshot of a Volume or claim
 (docs/backup/restore-and-clone.md). Without @, or with @latest, the newest state in the bucket is restored.
@@ -203,7 +207,7 @@ changed.`,
 			volume, _, _ := strings.Cut(r.From, "@")
 			r.From = volume + "@" + request.At.UTC().Format(time.RFC3339Nano)
 		}
-		return in.Restore(c.Context(), r)
+		return snapshots.Restore(c.Context(), in.Cluster, r)
 	})
 	c.Flags().StringVar(&r.Size, "size", "", "`SIZE` of the new claim, such as 20Gi (default: that of the source)")
 	c.Flags().StringVar(&r.StorageClass, "storage-class", "",

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/standbys"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/volume"
 )
@@ -31,7 +32,7 @@ active site can use it. Promotion is never automatic.`,
 }
 
 // selectClaims makes a command take claim names or a label selector.
-func selectClaims(c *cobra.Command, into *admin.Selection, required bool) {
+func selectClaims(c *cobra.Command, into *standbys.Selection, required bool) {
 	selector := c.Flags().StringP("selector", "l", "", "select the claims with these `LABELS`, such as app=db")
 	c.Args = func(c *cobra.Command, args []string) (err error) {
 		text := strings.TrimSpace(*selector)
@@ -47,7 +48,7 @@ func selectClaims(c *cobra.Command, into *admin.Selection, required bool) {
 }
 
 func standbyStatusCommand() *cobra.Command {
-	var s admin.Selection
+	var s standbys.Selection
 	c := &cobra.Command{
 		Use:     "status [CLAIM... | -l LABELS]",
 		Short:   "Show the active site, the recoverable time and the lag",
@@ -59,12 +60,12 @@ func standbyStatusCommand() *cobra.Command {
 		if *output != "" && *output != "json" {
 			return fmt.Errorf("--output %q is not a format; allowed: json", *output)
 		}
-		return in.PrintStandbys(ctx, s, *output == "json")
+		return standbys.PrintStandbys(ctx, in, s, *output == "json")
 	})
 }
 
 func promoteCommand() *cobra.Command {
-	r := admin.Switchover{Action: volume.Promote}
+	r := standbys.Switchover{Action: volume.Promote}
 	c := &cobra.Command{
 		Use:   "promote (CLAIM... | -l LABELS)",
 		Short: "Make this cluster the active site of standby claims",
@@ -89,12 +90,12 @@ Pods that wait for the claims are deleted if a controller recreates them.`,
 				return cmp.Or(err, errors.New("--at discards later writes; fix: add --force"))
 			}
 		}
-		return in.Switch(ctx, r)
+		return standbys.Switch(ctx, in, r)
 	})
 }
 
 func demoteCommand() *cobra.Command {
-	r := admin.Switchover{Action: volume.Demote}
+	r := standbys.Switchover{Action: volume.Demote}
 	c := &cobra.Command{
 		Use:   "demote (CLAIM... | -l LABELS)",
 		Short: "Turn unused claims into standbys",
@@ -110,12 +111,12 @@ A claim that another site has taken over by force needs --discard. Clone it firs
 		if *discard {
 			r.Action = volume.Discard
 		}
-		return in.Switch(ctx, r)
+		return standbys.Switch(ctx, in, r)
 	})
 }
 
 func forgetCommand() *cobra.Command {
-	r := admin.Switchover{Action: volume.Forget}
+	r := standbys.Switchover{Action: volume.Forget}
 	c := &cobra.Command{
 		Use:   "forget (CLAIM... | -l LABELS) --discard",
 		Short: "Release the snapshots that a destroyed site has pinned",
@@ -131,11 +132,11 @@ It applies to all former sites. One that still exists can no longer read or clon
 		if !*discard {
 			return errors.New("former sites lose their cold data; fix: if none of them is needed, add --discard")
 		}
-		return in.Switch(ctx, r)
+		return standbys.Switch(ctx, in, r)
 	})
 }
 
-func switchFlags(c *cobra.Command, r *admin.Switchover) {
+func switchFlags(c *cobra.Command, r *standbys.Switchover) {
 	selectClaims(c, &r.Selection, true)
 	c.Flags().DurationVar(&r.Wait, "wait", time.Hour, "how long to wait for each claim")
 }

@@ -26,11 +26,10 @@ func operations() []operation {
 	return []operation{
 		{"a revert",
 			[]string{"ClusterStatus.Revert", "ClusterStatus.Reverts", "VolumeObject.RevertTask", "VolumeObject.Reverts"},
-			[]string{"cluster/controller/internal/revert", "cluster/waiting/reverts.go", "cmd/internal/admin/revert.go"}},
+			[]string{"cluster/controller/internal/revert", "cluster/waiting/reverts.go", "cmd/internal/admin/snapshots/revert.go"}},
 		{"a standby",
 			[]string{"ClusterStatus.Standby", "VolumeObject.IsStandby", "VolumeObject.StandbyLag"},
-			[]string{"cluster/controller/internal/standby", "cluster/waiting/standbys.go", "cmd/internal/admin/standby.go",
-				"cmd/internal/admin/switchover.go"}},
+			[]string{"cluster/controller/internal/standby", "cluster/waiting/standbys.go", "cmd/internal/admin/standbys"}},
 		{"a clone or an import",
 			[]string{"ClusterStatus.Source"},
 			[]string{"cluster/controller/internal/datasource", "cluster/waiting/sources.go"}},

@@ -32,9 +32,9 @@ type Cluster struct {
 	Namespace string
 	Out       io.Writer
 
-	REST *rest.Config
+	REST    *rest.Config
+	Objects client.Client
 
-	objects  client.Client
 	pods     kubernetes.Interface
 	forwards *sync.Map // namespace to *portforward.Sidecars
 }
@@ -48,15 +48,16 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 		return nil, err
 	}
 	pods, err := kubernetes.NewForConfig(cfg)
-	return &Cluster{Namespace: namespace, Out: out, REST: cfg, objects: objects, pods: pods, forwards: &sync.Map{}}, err
+	return &Cluster{Namespace: namespace, Out: out, REST: cfg, Objects: objects, pods: pods, forwards: &sync.Map{}}, err
 }
 
-func (c *Cluster) printLine(format string, args ...any) { plain.Fprintf(c.Out, format+"\n", args...) }
+// PrintLine prints a line in which the control characters of the arguments are escaped.
+func (c *Cluster) PrintLine(format string, args ...any) { plain.Fprintf(c.Out, format+"\n", args...) }
 
 // system returns the namespace in which Remora is installed.
 func (c *Cluster) system(ctx context.Context) (string, error) {
 	var binding rbacv1.ClusterRoleBinding
-	err := c.objects.Get(ctx, client.ObjectKey{Name: "remora-controller"}, &binding)
+	err := c.Objects.Get(ctx, client.ObjectKey{Name: "remora-controller"}, &binding)
 	if apierrors.IsNotFound(err) || err == nil && len(binding.Subjects) == 0 {
 		return "", errNoController
 	} else if err != nil {
@@ -67,17 +68,14 @@ func (c *Cluster) system(ctx context.Context) (string, error) {
 
 var errNoController = errors.New("the Remora controller is not installed; apply the manifests of this version, in node mode")
 
-// state reads the cluster's objects and fetches every node's health report.
-func (c *Cluster) state(ctx context.Context) (*rules.State, error) {
+// State reads the cluster's objects and fetches every node's health report.
+func (c *Cluster) State(ctx context.Context) (*rules.State, error) {
 	system, err := c.system(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return c.readState(ctx, &pager{Reader: c.objects, system: system})
+	return c.readState(ctx, &pager{Reader: c.Objects, system: system})
 }
-
-// State returns the cluster's objects with every node's health report.
-func (c *Cluster) State(ctx context.Context) (*rules.State, error) { return c.state(ctx) }
 
 func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, error) {
 	s, err := controller.Read(ctx, from, from.system)
@@ -85,29 +83,30 @@ func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, err
 		return nil, err
 	}
 	_ = controller.ReadClasses(ctx, from, s) // Classes stays nil for a user who may not list them
-	return s, c.fetchReports(ctx, s)
+	return s, c.FetchReports(ctx, s)
 }
 
-func (c *Cluster) volume(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
+// Volume reads a Volume of the namespace.
+func (c *Cluster) Volume(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
 	o := &v1alpha1.VolumeObject{}
-	err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, o)
+	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, o)
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("namespace %s: %w; kubectl remora status -A lists all volumes", c.Namespace, err)
 	}
 	return o, err
 }
 
-// annotate sets an annotation, or removes it if value is nil.
-func (c *Cluster) annotate(ctx context.Context, o client.Object, key string, value any) error {
+// Annotate sets an annotation, or removes it if value is nil.
+func (c *Cluster) Annotate(ctx context.Context, o client.Object, key string, value any) error {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]any{key: value}}})
 	if err != nil {
 		return err
 	}
-	return c.objects.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch))
+	return c.Objects.Patch(ctx, o, client.RawPatch(types.MergePatchType, patch))
 }
 
-// await polls done until it returns true or an error. It returns false if limit expires first.
-func await(ctx context.Context, limit time.Duration, done func() (bool, error)) (bool, error) {
+// Await polls done until it returns true or an error. It returns false if limit expires first.
+func Await(ctx context.Context, limit time.Duration, done func() (bool, error)) (bool, error) {
 	for end := time.Now().Add(limit); ; {
 		if ok, err := done(); ok || err != nil || time.Now().After(end) {
 			return ok, err
@@ -118,4 +117,11 @@ func await(ctx context.Context, limit time.Duration, done func() (bool, error)) 
 		case <-time.After(500 * time.Millisecond):
 		}
 	}
+}
+
+// PrintJSON prints a value as indented JSON.
+func (c *Cluster) PrintJSON(v any) error {
+	e := json.NewEncoder(c.Out)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
 }

@@ -33,8 +33,8 @@ func (c *Cluster) stranded(ctx context.Context) (all []rules.StrandedVolume, _ e
 	if err != nil {
 		return nil, err
 	}
-	_, err = await(ctx, requestTimeout, func() (bool, error) {
-		s, err := controller.Read(ctx, &pager{Reader: c.objects, system: system}, system)
+	_, err = Await(ctx, requestTimeout, func() (bool, error) {
+		s, err := controller.Read(ctx, &pager{Reader: c.Objects, system: system}, system)
 		if err != nil {
 			return false, err
 		}
@@ -47,7 +47,7 @@ func (c *Cluster) stranded(ctx context.Context) (all []rules.StrandedVolume, _ e
 // namespaceOf returns the Namespace of a stranded volume. Its UID is empty if it does not exist.
 func (c *Cluster) namespaceOf(ctx context.Context, v rules.StrandedVolume) (*corev1.Namespace, error) {
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v.Namespace}}
-	return namespace, client.IgnoreNotFound(c.objects.Get(ctx, client.ObjectKeyFromObject(namespace), namespace))
+	return namespace, client.IgnoreNotFound(c.Objects.Get(ctx, client.ObjectKeyFromObject(namespace), namespace))
 }
 
 // ListStranded lists the volumes that Adopt can recover.
@@ -56,7 +56,7 @@ func (c *Cluster) ListStranded(ctx context.Context) error {
 	if err != nil {
 		return err
 	} else if len(all) == 0 {
-		c.printLine("no node has a volume to recover in %s", cmp.Or(c.Namespace, "any namespace"))
+		c.PrintLine("no node has a volume to recover in %s", cmp.Or(c.Namespace, "any namespace"))
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
@@ -123,13 +123,13 @@ func (c *Cluster) Adopt(ctx context.Context, which string, abandon bool) (err er
 	if err != nil {
 		return err
 	} else if len(wanted) == 0 {
-		c.printLine("no node has a volume to recover in %s", cmp.Or(c.Namespace, "any namespace"))
+		c.PrintLine("no node has a volume to recover in %s", cmp.Or(c.Namespace, "any namespace"))
 		return nil
 	}
 	requested := map[string]*corev1.Namespace{}
 	defer func() { // so that the nodes cannot act on a request unexpectedly later
 		for _, namespace := range requested {
-			err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), namespace, v1alpha1.AnnotationAdopt, nil))
+			err = errors.Join(err, c.Annotate(context.WithoutCancel(ctx), namespace, v1alpha1.AnnotationAdopt, nil))
 		}
 	}()
 	pending := map[string]rules.StrandedVolume{}
@@ -138,7 +138,7 @@ func (c *Cluster) Adopt(ctx context.Context, which string, abandon bool) (err er
 		if namespace, err := c.request(ctx, v, abandon); err != nil {
 			refusals = append(refusals, err)
 		} else if abandon {
-			c.printLine("%s/%s is abandoned: a new volume may take its name, and its data stays on the disks", v.Namespace, v.Name)
+			c.PrintLine("%s/%s is abandoned: a new volume may take its name, and its data stays on the disks", v.Namespace, v.Name)
 		} else {
 			requested[v.Namespace], pending[v.ID] = namespace, v
 		}
@@ -151,8 +151,8 @@ func (c *Cluster) request(ctx context.Context, v rules.StrandedVolume, abandon b
 	namespace, err := c.namespaceOf(ctx, v)
 	if err == nil && namespace.UID == "" {
 		namespace.Labels = map[string]string{v1alpha1.Group + "/injection": "enabled"}
-		if err = c.objects.Create(ctx, namespace); err == nil {
-			c.printLine("created namespace %s", v.Namespace)
+		if err = c.Objects.Create(ctx, namespace); err == nil {
+			c.PrintLine("created namespace %s", v.Namespace)
 		}
 	}
 	if err == nil && !abandon {
@@ -168,7 +168,7 @@ func (c *Cluster) request(ctx context.Context, v rules.StrandedVolume, abandon b
 		if add {
 			ids = append(ids, v.ID)
 		}
-		err = c.annotate(ctx, namespace, key, strings.Join(ids, ","))
+		err = c.Annotate(ctx, namespace, key, strings.Join(ids, ","))
 	}
 	return namespace, err
 }
@@ -178,14 +178,14 @@ func (c *Cluster) awaitAdopted(ctx context.Context, pending map[string]rules.Str
 	if len(pending) == 0 {
 		return nil
 	}
-	c.printLine("waiting for the nodes, for up to %v", adoptTimeout)
-	done, err := await(ctx, adoptTimeout, func() (bool, error) {
+	c.PrintLine("waiting for the nodes, for up to %v", adoptTimeout)
+	done, err := Await(ctx, adoptTimeout, func() (bool, error) {
 		var all v1alpha1.VolumeObjectList
-		err := c.objects.List(ctx, &all, client.InNamespace(c.Namespace))
+		err := c.Objects.List(ctx, &all, client.InNamespace(c.Namespace))
 		for _, o := range all.Items {
 			if _, ours := pending[o.ID()]; ours {
 				delete(pending, o.ID())
-				c.printLine("%s/%s is recovered; %s", o.Namespace, o.Name, c.nextStep(ctx, &o))
+				c.PrintLine("%s/%s is recovered; %s", o.Namespace, o.Name, c.nextStep(ctx, &o))
 			}
 		}
 		return len(pending) == 0, err
@@ -212,7 +212,7 @@ func (c *Cluster) nextStep(ctx context.Context, o *v1alpha1.VolumeObject) string
 		return "you can start its workload"
 	}
 	var claim corev1.PersistentVolumeClaim
-	switch err := c.objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: o.Spec.Claim}, &claim); {
+	switch err := c.Objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: o.Spec.Claim}, &claim); {
 	case o.Annotations[volume.AnnotationAwaitsClaim] != "" && (apierrors.IsNotFound(err) || claim.Spec.VolumeName == ""):
 		return "the claim " + o.Spec.Claim + " gets it once its pod starts"
 	case err == nil && volume.LastClaimUID(o) == string(claim.UID):

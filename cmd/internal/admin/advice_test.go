@@ -83,7 +83,7 @@ func TestAdviceWithoutAQuorum(t *testing.T) {
 				require.Len(t, found, 1)
 				require.Contains(t, found[0].Fix, fmt.Sprintf(first.fix, "n2"))
 				require.Contains(t, found[0].Fix, fmt.Sprintf(second.fix, "n3"))
-				all := fmt.Sprint(found, statusOf(s.Volumes[0], s).Problems)
+				all := fmt.Sprint(found, StatusOf(s.Volumes[0], s).Problems)
 				if a == "deleted" && b == "deleted" {
 					require.Contains(t, found[0].Fix, "accept-loss")
 				} else {
@@ -125,7 +125,7 @@ func TestAdviceAndStatusNameTheDiskOfAReplica(t *testing.T) {
 	require.Contains(t, examineVolume(s)[0].Fix, "add its path to the Helm value disks")
 	s.Nodes["n3"].Report.Disks = []health.Disk{{ID: "0a1b2c3d", Path: "/mnt/nvme1"}}
 	require.Contains(t, examineVolume(s)[0].Fix, "at /mnt/nvme1 on n3")
-	require.Equal(t, "/mnt/nvme1", statusOf(s.Volumes[0], s).Replicas[2].DiskPath)
+	require.Equal(t, "/mnt/nvme1", StatusOf(s.Volumes[0], s).Replicas[2].DiskPath)
 }
 
 func TestANetworkPolicyIsBlamedOnlyWhileTheSidecarIsCutOff(t *testing.T) {
@@ -168,10 +168,10 @@ func TestStatusColumns(t *testing.T) {
 	}
 	silent(s, "n3")
 	s.Pods = nil
-	v := statusOf(o, s)
+	v := StatusOf(o, s)
 	require.Equal(t, []string{"90%", "20%", "", "", "Degraded", "Unknown"},
 		[]string{v.Used, v.UsedInodes, v.Pod, v.Node, string(v.State), v.Replicas[2].State})
 
 	o.Status.Summary.Pod = ""
-	require.Empty(t, statusOf(o, nil).Pod, "for a user who may not list pods")
+	require.Empty(t, StatusOf(o, nil).Pod, "for a user who may not list pods")
 }

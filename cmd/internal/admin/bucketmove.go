@@ -25,8 +25,8 @@ func (c *Cluster) AwaitBucketMove(ctx context.Context, names []string, limit tim
 	var s rules.State
 	var pending []string
 	failing, shown := map[string]time.Time{}, map[string]string{}
-	done, err := await(ctx, limit, func() (bool, error) {
-		if err := controller.ReadClasses(ctx, c.objects, &s); err != nil {
+	done, err := Await(ctx, limit, func() (bool, error) {
+		if err := controller.ReadClasses(ctx, c.Objects, &s); err != nil {
 			return false, err
 		}
 		var err error
@@ -72,7 +72,7 @@ func (c *Cluster) showMove(ctx context.Context, name string, b rules.ClassBucket
 	progress.From(ctx).SetPhase("class " + name + ": " + describeMove(b))
 	if step := fmt.Sprint(m.CopiedBytes*10/max(m.TotalBytes, 1), m.Problem); shown[name] != step {
 		shown[name] = step
-		c.printLine("class %s: %s", name, describeMove(b))
+		c.PrintLine("class %s: %s", name, describeMove(b))
 	}
 }
 
@@ -97,19 +97,19 @@ func (c *Cluster) printBuckets(buckets map[string]rules.ClassBucket, names []str
 		if b.Wanted.URL == "" || len(names) > 0 && !slices.Contains(names, name) {
 			continue
 		}
-		c.printLine("class %s uses %s", name, b.Wanted.URL)
+		c.PrintLine("class %s uses %s", name, b.Wanted.URL)
 		for _, url := range b.Status.Former {
 			former[url] = true
 		}
 	}
 	if len(users[""]) == len(buckets) {
-		c.printLine("No VolumeClass has a bucket.")
+		c.PrintLine("No VolumeClass has a bucket.")
 	}
 	for _, url := range slices.Sorted(maps.Keys(former)) {
 		if len(users[url]) > 0 {
-			c.printLine("%s was copied, but these classes still use it: %s", url, strings.Join(users[url], ", "))
+			c.PrintLine("%s was copied, but these classes still use it: %s", url, strings.Join(users[url], ", "))
 		} else {
-			c.printLine("%s was copied, and this cluster no longer uses it", url)
+			c.PrintLine("%s was copied, and this cluster no longer uses it", url)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func (c *Cluster) examineProtection(ctx context.Context) (all []doctor.Finding) 
 	var classes unstructured.UnstructuredList
 	classes.SetAPIVersion(v1alpha1.APIVersion)
 	classes.SetKind(v1alpha1.KindVolumeClass + "List")
-	if err := c.objects.List(ctx, &classes); err != nil {
+	if err := c.Objects.List(ctx, &classes); err != nil {
 		return unreadable("bucket protection", err)
 	}
 	for _, item := range classes.Items {

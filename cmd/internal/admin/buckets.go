@@ -20,7 +20,7 @@ import (
 // ConfigMap health.BucketChecks. It returns nil if the user may not read the ConfigMap.
 func (c *Cluster) bucketProblems(ctx context.Context) map[string]string {
 	var m corev1.ConfigMap
-	_ = c.objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}, &m)
+	_ = c.Objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}, &m)
 	return m.Data
 }
 
@@ -62,7 +62,7 @@ func (c *Cluster) restoreProblem(ctx context.Context, o *v1alpha1.VolumeObject) 
 	if o.KeeperOwned() { // a keeper restores the volume, and records its events on the Volume
 		about = string(o.UID)
 	}
-	if o.Status.Phase != v1alpha1.VolumePending || c.objects.List(ctx, &events, client.InNamespace(o.Namespace),
+	if o.Status.Phase != v1alpha1.VolumePending || c.Objects.List(ctx, &events, client.InNamespace(o.Namespace),
 		client.MatchingFields{"reason": health.ReasonRestoreFailed, "involvedObject.uid": about}) != nil {
 		return ""
 	}

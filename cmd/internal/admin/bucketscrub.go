@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
@@ -25,11 +27,11 @@ func (e *examination) bucketScrubs() {
 	}
 }
 
-// scrubResults maps the IDs of volumes with lost packs to what their replicas report.
-type scrubResults map[string]report.BucketScrub
+// ScrubResults maps the IDs of volumes with lost packs to what their replicas report.
+type ScrubResults map[string]report.BucketScrub
 
-func scrubResultsOf(s *rules.State) scrubResults {
-	all := scrubResults{}
+func scrubResultsOf(s *rules.State) ScrubResults {
+	all := ScrubResults{}
 	for _, o := range s.Volumes {
 		for _, m := range o.Status.Members {
 			if scrub := s.Replica(o, m).BucketScrub; scrub != nil && scrub.Lost+scrub.Damaged > 0 {
@@ -40,9 +42,9 @@ func scrubResultsOf(s *rules.State) scrubResults {
 	return all
 }
 
-// scrubResults returns nothing for a user who may not read the nodes' reports.
-func (c *Cluster) scrubResults(ctx context.Context) scrubResults {
-	s, err := c.state(ctx)
+// ScrubResults returns nothing for a user who may not read the nodes' reports.
+func (c *Cluster) ScrubResults(ctx context.Context) ScrubResults {
+	s, err := c.State(ctx)
 	if err != nil {
 		return nil
 	}
@@ -50,10 +52,15 @@ func (c *Cluster) scrubResults(ctx context.Context) scrubResults {
 }
 
 // warning returns why the snapshot of a volume may not restore completely, or "".
-func (r scrubResults) warning(v v1alpha1.SnapshotVolume) string {
+func (r ScrubResults) Warning(v v1alpha1.SnapshotVolume) string {
 	if scrub := r[v.ID]; scrub.Lost == 0 && (scrub.Damaged == 0 || v.Number > scrub.NewestDamaged) {
 		return ""
 	}
-	return memberName(v) + " may use packs that are missing or corrupt in the bucket; reads of their data would fail " +
+	return MemberName(v) + " may use packs that are missing or corrupt in the bucket; reads of their data would fail " +
 		"with EIO (docs/backup/bucket-scrub.md)"
+}
+
+// MemberName returns the name by which users refer to one volume's snapshot.
+func MemberName(v v1alpha1.SnapshotVolume) string {
+	return strings.TrimSuffix(fmt.Sprintf("%s@%d", v.Name, v.Number), "@0")
 }

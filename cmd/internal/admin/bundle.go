@@ -26,7 +26,7 @@ import (
 func (c *Cluster) Bundle(ctx context.Context, w io.Writer, findings []doctor.Finding) (missing []string, _ error) {
 	system, _ := c.system(ctx) // a user of one namespace may not look it up
 	system = cmp.Or(system, "remora-system")
-	return bundle.Write(ctx, w, bundle.Config{Objects: c.objects, Namespace: c.Namespace, System: system,
+	return bundle.Write(ctx, w, bundle.Config{Objects: c.Objects, Namespace: c.Namespace, System: system,
 		Reports: map[string]func(context.Context) (any, error){
 			"doctor":   func(ctx context.Context) (any, error) { return c.withoutOtherNamespaces(ctx, system, findings) },
 			"versions": c.versionsReport, "status": c.statusReport, "nodes": c.nodesReport,
@@ -35,7 +35,7 @@ func (c *Cluster) Bundle(ctx context.Context, w io.Writer, findings []doctor.Fin
 			return c.pods.CoreV1().Pods(namespace).GetLogs(pod, o).Do(ctx).Raw()
 		},
 		Sidecar: func(ctx context.Context, namespace, pod, path string) ([]byte, error) {
-			sidecars, err := c.sidecars(namespace)
+			sidecars, err := c.Sidecars(namespace)
 			if err != nil {
 				return nil, err
 			}
@@ -53,7 +53,7 @@ func (c *Cluster) withoutOtherNamespaces(ctx context.Context, system string, all
 		return all, nil
 	}
 	var namespaces corev1.NamespaceList
-	if err := c.objects.List(ctx, &namespaces); err != nil {
+	if err := c.Objects.List(ctx, &namespaces); err != nil {
 		return nil, err
 	}
 	others := map[string]bool{}
@@ -81,7 +81,7 @@ func (c *Cluster) statusReport(ctx context.Context) (any, error) {
 }
 
 func (c *Cluster) nodesReport(ctx context.Context) (any, error) {
-	s, err := c.state(ctx)
+	s, err := c.State(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ import (
 // Claim binds an existing Volume to a new PersistentVolumeClaim, without copying data. An empty name
 // means the Volume's last claim, or else the Volume's own name. An interrupted call can be repeated.
 func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass string) error {
-	o, err := c.volume(ctx, volumeName)
+	o, err := c.Volume(ctx, volumeName)
 	if err != nil {
 		return err
 	}
@@ -49,10 +49,10 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	}
 	bound := pvc.NewPersistentVolume(claim.Spec.VolumeName, o, claim, corev1.PersistentVolumeReclaimRetain)
 	if pv.Name == "" {
-		err = c.objects.Create(ctx, bound)
+		err = c.Objects.Create(ctx, bound)
 	} else {
 		pv.Spec = bound.Spec
-		err = c.objects.Update(ctx, pv)
+		err = c.Objects.Update(ctx, pv)
 	}
 	if err != nil {
 		return fmt.Errorf("write PersistentVolume %s: %w", bound.Name, err)
@@ -60,14 +60,15 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if err := c.awaitBound(ctx, o, claim); err != nil {
 		return err
 	}
-	c.printLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount "+
+	c.PrintLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount "+
 		"this claim to use the Volume", c.Namespace, name, o.Name)
 	return c.printSiblings(ctx, o)
 }
 
-func (c *Cluster) checkStorageClass(ctx context.Context, storageClass string) error {
+// CheckStorageClass returns an error unless a StorageClass is one of Remora's.
+func (c *Cluster) CheckStorageClass(ctx context.Context, storageClass string) error {
 	var sc storagev1.StorageClass
-	switch err := c.objects.Get(ctx, client.ObjectKey{Name: storageClass}, &sc); {
+	switch err := c.Objects.Get(ctx, client.ObjectKey{Name: storageClass}, &sc); {
 	case client.IgnoreNotFound(err) != nil:
 		return err
 	case sc.Provisioner != pvc.Driver:
@@ -78,7 +79,7 @@ func (c *Cluster) checkStorageClass(ctx context.Context, storageClass string) er
 }
 
 func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, storageClass string) error {
-	switch err := c.checkStorageClass(ctx, storageClass); {
+	switch err := c.CheckStorageClass(ctx, storageClass); {
 	case err != nil:
 		return err
 	case o.DeletionTimestamp != nil || o.Status.Phase == v1alpha1.VolumeDeleted:
@@ -95,7 +96,7 @@ func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, 
 // PersistentVolume is in use by another claim than the named one, or is being deleted.
 func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim string) (*corev1.PersistentVolume, error) {
 	var all corev1.PersistentVolumeList
-	if err := c.objects.List(ctx, &all); err != nil {
+	if err := c.Objects.List(ctx, &all); err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(all.Items, func(pv corev1.PersistentVolume) bool {
@@ -119,14 +120,14 @@ func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim st
 // createClaim creates a claim, or reads it if an earlier call has created it.
 func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	pv := claim.Spec.VolumeName
-	err := c.objects.Create(ctx, claim)
+	err := c.Objects.Create(ctx, claim)
 	if err == nil {
-		return c.objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(pvc.ManageOnlyVolumeName)))
+		return c.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(pvc.ManageOnlyVolumeName)))
 	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
 	*claim = corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: claim.Name}}
-	if err = c.objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil && claim.Spec.VolumeName != pv {
+	if err = c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil && claim.Spec.VolumeName != pv {
 		return fmt.Errorf("claim %s already exists; fix: give another name as the second argument, or delete the "+
 			"claim if you do not need its data; nothing was changed", claim.Name)
 	}
@@ -134,8 +135,8 @@ func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolum
 }
 
 func (c *Cluster) awaitBound(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim) error {
-	done, err := await(ctx, requestTimeout, func() (bool, error) {
-		err := cmp.Or(c.objects.Get(ctx, client.ObjectKeyFromObject(claim), claim), c.objects.Get(ctx, client.ObjectKeyFromObject(o), o))
+	done, err := Await(ctx, requestTimeout, func() (bool, error) {
+		err := cmp.Or(c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim), c.Objects.Get(ctx, client.ObjectKeyFromObject(o), o))
 		return claim.Status.Phase == corev1.ClaimBound && o.Labels[pvc.LabelUID] == string(claim.UID), err
 	})
 	if err == nil && !done {
@@ -148,7 +149,7 @@ func (c *Cluster) awaitBound(ctx context.Context, o *v1alpha1.VolumeObject, clai
 // printSiblings names the annotated volumes that share a Volume's disk directories.
 func (c *Cluster) printSiblings(ctx context.Context, o *v1alpha1.VolumeObject) error {
 	var all v1alpha1.VolumeObjectList
-	err := c.objects.List(ctx, &all, client.InNamespace(c.Namespace))
+	err := c.Objects.List(ctx, &all, client.InNamespace(c.Namespace))
 	annotated := o.DeepCopy()
 	annotated.Spec.Claim = ""
 	var names []string
@@ -158,21 +159,24 @@ func (c *Cluster) printSiblings(ctx context.Context, o *v1alpha1.VolumeObject) e
 		}
 	}
 	if len(names) > 0 {
-		c.printLine("The volume shares its disk directories with %s, so keep using them in one pod.", strings.Join(names, ", "))
+		c.PrintLine("The volume shares its disk directories with %s, so keep using them in one pod.", strings.Join(names, ", "))
 	}
 	return err
 }
 
-// volumeOrClaim returns the Volume with the given name, or else the Volume of the claim with that
+// VolumeOrClaim returns the Volume with the given name, or else the Volume of the claim with that
 // name.
-func (c *Cluster) volumeOrClaim(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
-	o, err := c.volume(ctx, name)
+func (c *Cluster) VolumeOrClaim(ctx context.Context, name string) (*v1alpha1.VolumeObject, error) {
+	o, err := c.Volume(ctx, name)
 	var claim corev1.PersistentVolumeClaim
 	var all v1alpha1.VolumeObjectList
-	if apierrors.IsNotFound(err) && c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, &claim) == nil &&
-		c.objects.List(ctx, &all, client.InNamespace(c.Namespace), client.MatchingLabels{pvc.LabelUID: string(claim.UID)}) == nil &&
+	if apierrors.IsNotFound(err) && c.Objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: name}, &claim) == nil &&
+		c.Objects.List(ctx, &all, client.InNamespace(c.Namespace), client.MatchingLabels{pvc.LabelUID: string(claim.UID)}) == nil &&
 		len(all.Items) == 1 {
 		return &all.Items[0], nil
 	}
 	return o, err
 }
+
+// ClaimOrName returns the name of a Volume's claim, or its own if it has none.
+func ClaimOrName(o *v1alpha1.VolumeObject) string { return cmp.Or(o.Spec.Claim, o.Name) }

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -74,7 +75,7 @@ func coverageOf(volumes []*v1alpha1.VolumeObject, classes map[string]v1alpha1.Vo
 }
 
 // markCorrupt corrects the state of the volumes whose newest snapshot would not restore.
-func markCorrupt(all []volumeCoverage, scrubs scrubResults) {
+func markCorrupt(all []volumeCoverage, scrubs ScrubResults) {
 	for i, v := range all {
 		if scrub := scrubs[v.id]; scrub.Lost > 0 && v.State != coverageNone {
 			text, fix := scrub.Problem()
@@ -87,19 +88,19 @@ func markCorrupt(all []volumeCoverage, scrubs scrubResults) {
 // the number of the former.
 func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered int, _ error) {
 	var list v1alpha1.VolumeObjectList
-	from := &pager{Reader: c.objects}
+	from := &pager{Reader: c.Objects}
 	if err := from.List(ctx, &list, client.InNamespace(c.Namespace)); apierrors.IsForbidden(err) && c.Namespace == "" {
 		return 0, fmt.Errorf("%w; fix: name your namespace with -n", err)
 	} else if err != nil {
 		return 0, err
 	}
-	if len(list.Items) == 0 && c.namespaceIsDeleted(ctx) {
+	if len(list.Items) == 0 && c.NamespaceIsDeleted(ctx) {
 		return 0, fmt.Errorf("namespace %s does not exist; fix: choose one from kubectl get namespaces", c.Namespace)
 	}
 	var state rules.State
 	_ = controller.ReadClasses(ctx, from, &state) // they only refine the messages
 	all, counts := coverageOf(pointers(list.Items), state.Classes, time.Now()), map[string]int{}
-	markCorrupt(all, c.scrubResults(ctx))
+	markCorrupt(all, c.ScrubResults(ctx))
 	listed := []volumeCoverage{}
 	for _, v := range all {
 		if counts[v.State]++; showAll || v.State != coverageCurrent {
@@ -107,7 +108,7 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 		}
 	}
 	if uncovered = len(all) - counts[coverageCurrent]; asJSON {
-		return uncovered, c.printJSON(map[string]any{"volumes": listed})
+		return uncovered, c.PrintJSON(map[string]any{"volumes": listed})
 	}
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	if len(listed) > 0 {
@@ -160,4 +161,9 @@ func examineCoverage(ctx context.Context, from client.Reader, s *rules.State) (a
 		all = append(all, doctor.Finding{Level: doctor.Fine, About: "snapshots", Text: "no scheduled snapshot is overdue"})
 	}
 	return all
+}
+
+// NamespaceIsDeleted reports whether the API server confirms that c.Namespace does not exist.
+func (c *Cluster) NamespaceIsDeleted(ctx context.Context) bool {
+	return c.Namespace != "" && apierrors.IsNotFound(c.Objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &corev1.Namespace{}))
 }

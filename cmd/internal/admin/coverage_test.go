@@ -29,7 +29,7 @@ func TestCoverageAndItsFindings(t *testing.T) {
 		if o.Status.Backup = backup; name == "empty" {
 			o.Status.Phase = v1alpha1.VolumePending
 		}
-		require.NoError(t, c.objects.Create(t.Context(), o))
+		require.NoError(t, c.Objects.Create(t.Context(), o))
 		s.Volumes = append(s.Volumes, o)
 	}
 	uncovered, err := c.Coverage(t.Context(), false, false)
@@ -42,8 +42,8 @@ func TestCoverageAndItsFindings(t *testing.T) {
 
 	schedule := &v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
 	schedule.Status.Message = "pod db-1 is not running"
-	require.NoError(t, c.objects.Create(t.Context(), schedule))
-	findings := examineCoverage(t.Context(), c.objects, s)
+	require.NoError(t, c.Objects.Create(t.Context(), schedule))
+	findings := examineCoverage(t.Context(), c.Objects, s)
 	require.Len(t, findings, 3)
 	for _, want := range []string{"schedule shop/db pod db-1 is not running", "shop/data-late has had no snapshot since",
 		"shop/data-omitted has no snapshot: no pod uses"} {
@@ -52,12 +52,12 @@ func TestCoverageAndItsFindings(t *testing.T) {
 }
 
 func TestLostPacksAreShownWithTheSnapshots(t *testing.T) {
-	scrubs := scrubResults{"lost": {Lost: 1}, "repaired": {Damaged: 1, NewestDamaged: 4}}
+	scrubs := ScrubResults{"lost": {Lost: 1}, "repaired": {Damaged: 1, NewestDamaged: 4}}
 	rows := []volumeCoverage{{id: "lost", State: coverageCurrent}, {id: "repaired", State: coverageCurrent}}
 	markCorrupt(rows, scrubs)
 	require.Equal(t, []string{coverageCorrupt, coverageCurrent}, []string{rows[0].State, rows[1].State})
-	require.NotEmpty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "lost", Number: 9}))
-	require.NotEmpty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 4}))
-	require.Empty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 5}))
-	require.Empty(t, scrubs.warning(v1alpha1.SnapshotVolume{ID: "intact", Number: 1}))
+	require.NotEmpty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "lost", Number: 9}))
+	require.NotEmpty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 4}))
+	require.Empty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 5}))
+	require.Empty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "intact", Number: 1}))
 }

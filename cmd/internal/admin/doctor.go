@@ -35,7 +35,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	if installed && err != nil {
 		return unreadable("copies", err)
 	}
-	from := &pager{Reader: c.objects, system: cmp.Or(system, "remora-system")}
+	from := &pager{Reader: c.Objects, system: cmp.Or(system, "remora-system")}
 	s, err := c.readState(ctx, from)
 	if err != nil {
 		return unreadable("copies", err)
@@ -45,7 +45,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	}
 	// examineWaiting links the claims that examineMachines needs.
 	findings := slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
-		examineMachines(ctx, c.objects, s), c.examineMigrations(ctx))
+		examineMachines(ctx, c.Objects, s), c.examineMigrations(ctx))
 	served, err := c.pods.Discovery().ServerGroups()
 	if err != nil {
 		return append(findings, unreadable("group snapshots", err)...)
@@ -77,7 +77,7 @@ func examineWaiting(ctx context.Context, from *pager, s *rules.State) []doctor.F
 // examineData returns the findings about replicas, buckets and keys.
 func (c *Cluster) examineData(ctx context.Context, s *rules.State) []doctor.Finding {
 	var events corev1.EventList
-	if err := c.objects.List(ctx, &events, client.MatchingFields{"reason": health.ReasonUnreachable}); err != nil {
+	if err := c.Objects.List(ctx, &events, client.MatchingFields{"reason": health.ReasonUnreachable}); err != nil {
 		return unreadable("copies", err)
 	}
 	copies := examine(s, events.Items, func(pod *corev1.Pod, set string) string {
@@ -118,7 +118,7 @@ func examine(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	e := &examination{State: s, system: "remora-system"}
 	controllers := map[string]bool{} // nodes with a ready controller pod
 	for _, pod := range s.OwnPods {
-		if e.system = pod.Namespace; readyController(pod) {
+		if e.system = pod.Namespace; ReadyController(pod) {
 			controllers[pod.Spec.NodeName] = true
 		}
 	}
@@ -258,4 +258,9 @@ func (e *examination) fullDisks() {
 				"free space there, or add a node; to see the pending moves: kubectl remora rebalance --dry-run")
 		}
 	}
+}
+
+// ReadyController reports whether a pod is a controller that is ready.
+func ReadyController(pod *corev1.Pod) bool {
+	return pod.Labels["app.kubernetes.io/name"] == "remora-controller" && rules.Ready(pod)
 }

@@ -41,7 +41,7 @@ func TestStatusAndDoctorShowADownload(t *testing.T) {
 		require.Contains(t, e.findings[0].Text, want.cause)
 
 		var table strings.Builder
-		v := statusOf(s.Volumes[0], s)
+		v := StatusOf(s.Volumes[0], s)
 		require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{v}))
 		require.Equal(t, want.blocks, len(v.Problems) > 0)
 		for _, text := range []string{"3/3", "MiB to download", progress, want.cause} {

@@ -21,7 +21,7 @@ func (c *Cluster) examineKeyService(ctx context.Context, s *rules.State) []docto
 		return nil
 	}
 	var check corev1.ConfigMap
-	err := c.objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.KeyServiceCheck}, &check)
+	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: health.KeyServiceCheck}, &check)
 	f := doctor.Finding{Level: doctor.Fine, About: "key service", Text: "is usable"}
 	if err != nil {
 		f.Level, f.Text = doctor.Warns, "cannot be checked: "+err.Error()

@@ -21,12 +21,12 @@ func (c *Cluster) Migration(claim string, limit time.Duration) *migration.Migrat
 		}
 		return strings.TrimSpace(string(text)), nil
 	}
-	return &migration.Migration{Client: c.objects, LastLine: lastLine, System: c.system, Out: c.Out,
+	return &migration.Migration{Client: c.Objects, LastLine: lastLine, System: c.system, Out: c.Out,
 		Namespace: c.Namespace, Claim: claim, Timeout: limit}
 }
 
 func (c *Cluster) examineMigrations(ctx context.Context) []doctor.Finding {
-	findings, err := migration.Unfinished(ctx, c.objects)
+	findings, err := migration.Unfinished(ctx, c.Objects)
 	if err != nil {
 		return unreadable("migrations", err)
 	}

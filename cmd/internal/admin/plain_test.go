@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 )
 
@@ -14,12 +13,10 @@ func TestForeignTextForgesNoLine(t *testing.T) {
 	const forged = "\x1b[2J\u202e\nFORGED"
 	var out strings.Builder
 	c := &Cluster{Out: &out}
-	snapshot := &v1alpha1.Snapshot{Status: v1alpha1.SnapshotStatus{Message: forged}}
 	for i, write := range []func() error{
-		func() error { c.printLine("%s", forged); return nil },
+		func() error { c.PrintLine("%s", forged); return nil },
 		func() error { return c.printStatus([]VolumeStatus{{Claim: forged}}) },
 		func() error { return c.printStatus([]VolumeStatus{{Problems: []string{forged}}}) },
-		func() error { return c.printSnapshots([]foundSnapshot{{Snapshot: snapshot}}) },
 		func() error {
 			return doctor.Report(&out, "text", []doctor.Finding{{About: forged, Text: forged, Fix: forged}})
 		},

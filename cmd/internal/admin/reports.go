@@ -25,8 +25,8 @@ const (
 	maxReportBytes = 64 << 20
 )
 
-// fetchReports adds each node plugin's health report to the state.
-func (c *Cluster) fetchReports(ctx context.Context, s *rules.State) error {
+// FetchReports adds each node plugin's health report to the state.
+func (c *Cluster) FetchReports(ctx context.Context, s *rules.State) error {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	reports := make([]*health.Node, len(s.Contacts))

@@ -28,7 +28,7 @@ const requestTimeout = time.Minute
 // first, and the resource version of each.
 func (c *Cluster) tombstones(ctx context.Context) (all []volume.Tombstone, versions map[types.UID]string, _ error) {
 	var list corev1.ConfigMapList
-	err := c.objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})
+	err := c.Objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})
 	slices.SortFunc(list.Items, func(a, b corev1.ConfigMap) int { return b.CreationTimestamp.Compare(a.CreationTimestamp.Time) })
 	versions = map[types.UID]string{}
 	for _, m := range list.Items {
@@ -60,7 +60,7 @@ func (c *Cluster) Deleted(ctx context.Context) error {
 // created in the namespace.
 func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
-	if err := c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
+	if err := c.Objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("%w; a volume can be recovered only into its original namespace: kubectl create namespace %s",
 			err, c.Namespace)
 	} else if err != nil {
@@ -69,11 +69,11 @@ func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespa
 		return nil, fmt.Errorf("namespace %s is being deleted: wait until it is gone, run kubectl create namespace %[1]s, "+
 			"and try again", c.Namespace)
 	}
-	o, err := c.volume(ctx, name)
+	o, err := c.Volume(ctx, name)
 	if err == nil && volume.IsPlaceholder(o) { // a backup tool restored the object without its data
 		o.Finalizers = nil
-		if err = c.objects.Update(ctx, o); err == nil {
-			err = c.objects.Delete(ctx, o, client.Preconditions{ResourceVersion: &o.ResourceVersion})
+		if err = c.Objects.Update(ctx, o); err == nil {
+			err = c.Objects.Delete(ctx, o, client.Preconditions{ResourceVersion: &o.ResourceVersion})
 		}
 	} else if err == nil {
 		err = fmt.Errorf("the Volume %s/%s already exists and may be the one that you want. If it is a new volume, "+
@@ -109,30 +109,30 @@ func (c *Cluster) Undelete(ctx context.Context, which string) error {
 	if soon := time.Now().Add(time.Hour); t.Until.Before(soon) {
 		t.Until = soon
 	}
-	if err := c.objects.Update(ctx, t.ConfigMap(versions[t.Volume.UID])); err != nil {
+	if err := c.Objects.Update(ctx, t.ConfigMap(versions[t.Volume.UID])); err != nil {
 		return err
 	}
 	o.Status.NamespaceUID = string(namespace.UID)
-	if err := c.objects.Create(ctx, o); err != nil {
+	if err := c.Objects.Create(ctx, o); err != nil {
 		return err
 	}
 	if o.Spec.Claim != "" {
-		c.printLine("%s/%s is recovered; if its claim was deleted too, run: kubectl remora claim -n %[1]s %[2]s", o.Namespace, o.Name)
+		c.PrintLine("%s/%s is recovered; if its claim was deleted too, run: kubectl remora claim -n %[1]s %[2]s", o.Namespace, o.Name)
 		return nil
 	}
-	c.printLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
+	c.PrintLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
 	return nil
 }
 
 // AcceptLoss recovers a volume that has lost quorum from one surviving replica. Unless confirmed is
 // set, it only returns an error that explains the consequences.
 func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) error {
-	o, err := c.volumeOrClaim(ctx, name)
+	o, err := c.VolumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}
 	name = o.Name
-	s, err := c.state(ctx)
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
@@ -145,25 +145,25 @@ func (c *Cluster) AcceptLoss(ctx context.Context, name string, confirmed bool) e
 	}
 	down := downNodes(s, o)
 	before := o.Status.AcceptedLosses
-	if err := c.annotate(ctx, o, v1alpha1.AnnotationAcceptLoss, strconv.FormatUint(o.Status.Generation, 10)); err != nil {
+	if err := c.Annotate(ctx, o, v1alpha1.AnnotationAcceptLoss, strconv.FormatUint(o.Status.Generation, 10)); err != nil {
 		return err
 	}
-	_, err = await(ctx, requestTimeout, func() (bool, error) {
-		now, err := c.volume(ctx, name)
+	_, err = Await(ctx, requestTimeout, func() (bool, error) {
+		now, err := c.Volume(ctx, name)
 		return now.Annotations[v1alpha1.AnnotationAcceptLoss] == "", err
 	})
 	// Always withdraw the request, so that the controller cannot act on it unexpectedly later.
-	if err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationAcceptLoss, nil)); err != nil {
+	if err = errors.Join(err, c.Annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationAcceptLoss, nil)); err != nil {
 		return err
 	}
 	if o.Status.AcceptedLosses == before {
 		return fmt.Errorf("the controller did not accept the loss, and nothing was changed; see kubectl remora doctor, and "+
 			"kubectl -n %s describe volumes.remora.dev %s", o.Namespace, name)
 	}
-	c.printLine("%s continues with its replica on %s; the other replicas are rebuilt when nodes are available",
+	c.PrintLine("%s continues with its replica on %s; the other replicas are rebuilt when nodes are available",
 		name, o.Status.Members[0].Node)
 	if len(down) > 0 {
-		c.printLine("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
+		c.PrintLine("If these nodes will not return, delete them so that their pods are recreated: kubectl delete node %s",
 			strings.Join(down, " "))
 	}
 	return nil

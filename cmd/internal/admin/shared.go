@@ -141,7 +141,7 @@ func unreachableOwner(s *rules.State, pod *corev1.Pod, o *v1alpha1.VolumeObject,
 // ownerError returns why a pod's sidecar is not connected to the owner of a shared volume. It returns ""
 // if the sidecar is connected or cannot be queried, as with hostNetwork: true.
 func (c *Cluster) ownerError(ctx context.Context, pod *corev1.Pod, volume string) string {
-	s, err := c.sidecars(pod.Namespace)
+	s, err := c.Sidecars(pod.Namespace)
 	if err != nil {
 		return ""
 	}

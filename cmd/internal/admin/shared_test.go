@@ -37,14 +37,14 @@ func TestStatusOfASharedVolume(t *testing.T) {
 	o.Status.Clients[1].Lost = true
 	table := func(s *rules.State) string {
 		var text strings.Builder
-		require.NoError(t, (&Cluster{Out: &text}).printStatus([]VolumeStatus{statusOf(o, s)}))
+		require.NoError(t, (&Cluster{Out: &text}).printStatus([]VolumeStatus{StatusOf(o, s)}))
 		return text.String()
 	}
 	for _, s := range []*rules.State{s, nil} {
 		require.Regexp(t, ` a,\+1 +n1 +3/3 `, table(s))
 		require.Contains(t, table(s), "shop/data-www: shared; the keeper on n1 owns it; clients: a on n2, b on n3 (lost)\n")
 	}
-	text, err := json.Marshal(statusOf(o, s))
+	text, err := json.Marshal(StatusOf(o, s))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"pod":"","node":"n1"`)
 	require.Contains(t, string(text),

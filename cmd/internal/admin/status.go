@@ -72,7 +72,7 @@ const stateUnknown = "Unknown"
 // the Volume objects record.
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
 	var list v1alpha1.VolumeObjectList
-	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
+	if err := c.Objects.List(ctx, &list, client.InNamespace(c.Namespace)); apimeta.IsNoMatchError(err) {
 		return errors.New("the Volume CRD is not installed in this cluster; install Remora (docs/start/install.md), " +
 			"or choose another cluster with --context")
 	} else if err != nil {
@@ -83,7 +83,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 			return fmt.Errorf("no Volume %q in namespace %q; kubectl remora status -A lists all volumes", name, c.Namespace)
 		}
 	}
-	s, err := c.state(ctx)
+	s, err := c.State(ctx)
 	if apierrors.IsForbidden(err) || errors.Is(err, errNoController) {
 		s = nil
 	} else if err != nil {
@@ -94,7 +94,7 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		if len(names) > 0 && !slices.Contains(names, o.Name) && !slices.Contains(names, o.Spec.Claim) {
 			continue
 		}
-		v := statusOf(&o, s)
+		v := StatusOf(&o, s)
 		if why := buckets[o.Spec.Class]; why != "" {
 			v.Problems = append(v.Problems, "the bucket of its class is unusable: "+why)
 		}
@@ -113,7 +113,8 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 	return c.printStatus(all)
 }
 
-func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
+// StatusOf summarizes a Volume and the reports of its replicas.
+func StatusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	st := &o.Status
 	v := VolumeStatus{Namespace: o.Namespace, Name: o.Name, Claim: o.Spec.Claim, Pod: st.OwnerPod, Node: st.AssignedNode,
 		Size: o.Spec.Size, Used: st.Used, UsedInodes: st.UsedInodes, Copies: st.Copies, Raw: o.Raw(),
@@ -195,7 +196,7 @@ func statusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 
 func (c *Cluster) printStatus(all []VolumeStatus) error {
 	if len(all) == 0 {
-		c.printLine("no volumes in %s", cmp.Or(c.Namespace, "any namespace"))
+		c.PrintLine("no volumes in %s", cmp.Or(c.Namespace, "any namespace"))
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)

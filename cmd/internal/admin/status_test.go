@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
@@ -24,14 +25,14 @@ func TestStatusShowsTheSettingsInEffect(t *testing.T) {
 	replicas[key] = owner
 
 	var table strings.Builder
-	require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{statusOf(o, s)}))
+	require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{StatusOf(o, s)}))
 	require.Regexp(t, `COPIES +DURABILITY +DIRECT-IO +REPLICAS\n.* 3/3 +fsync +concurrent +n1 InSync`, table.String())
-	text, err := json.Marshal(statusOf(o, s))
+	text, err := json.Marshal(StatusOf(o, s))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"durability":"fsync","directIO":"concurrent"`)
 
 	s.Pods = nil
-	require.Empty(t, statusOf(o, s).Durability, "a report outlives its pod by a few seconds")
+	require.Empty(t, StatusOf(o, s).Durability, "a report outlives its pod by a few seconds")
 }
 
 func TestStatusMarksRawDevices(t *testing.T) {
@@ -42,10 +43,19 @@ func TestStatusMarksRawDevices(t *testing.T) {
 			o.Spec.FS = v1alpha1.FSNone
 		}
 		var table strings.Builder
-		require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{statusOf(o, s)}))
+		require.NoError(t, (&Cluster{Out: &table}).printStatus([]VolumeStatus{StatusOf(o, s)}))
 		require.Equal(t, raw, strings.Contains(table.String(), " (raw) "), table.String())
-		text, err := json.Marshal(statusOf(o, s))
+		text, err := json.Marshal(StatusOf(o, s))
 		require.NoError(t, err)
 		require.Equal(t, raw, strings.Contains(string(text), `"raw":true`), string(text))
 	}
+}
+
+func TestStatusPrefersNodeReports(t *testing.T) {
+	o := volumetest.Ready("db-0", "n1", "n2", "n3")
+	o.Status.Copies = "3/3"
+	v := StatusOf(o, &rules.State{})
+	require.Equal(t, "0/3", v.Copies)
+	require.Contains(t, v.Problems[0], "writes are blocked")
+	require.Empty(t, v.Pod, "it is gone")
 }

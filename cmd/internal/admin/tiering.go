@@ -28,7 +28,7 @@ func (c *Cluster) evictingClasses(ctx context.Context) map[string]bool {
 	var list unstructured.UnstructuredList
 	list.SetAPIVersion(v1alpha1.Group + "/" + v1alpha1.Version)
 	list.SetKind(v1alpha1.KindVolumeClass + "List")
-	if c.objects.List(ctx, &list) != nil {
+	if c.Objects.List(ctx, &list) != nil {
 		return nil
 	}
 	evicting := map[string]bool{}
@@ -39,9 +39,9 @@ func (c *Cluster) evictingClasses(ctx context.Context) map[string]bool {
 	return evicting
 }
 
-// sidecars returns the client for the sidecars of a namespace. Clients are reused, so that repeated
+// Sidecars returns the client for the sidecars of a namespace. Clients are reused, so that repeated
 // calls of Status share their port-forward connections.
-func (c *Cluster) sidecars(namespace string) (*portforward.Sidecars, error) {
+func (c *Cluster) Sidecars(namespace string) (*portforward.Sidecars, error) {
 	if s, ok := c.forwards.Load(namespace); ok {
 		return s.(*portforward.Sidecars), nil
 	}
@@ -65,7 +65,7 @@ func (c *Cluster) addTiering(ctx context.Context, all []VolumeStatus) {
 		if !v.tiered || v.Pod == "" {
 			continue
 		}
-		s, err := c.sidecars(v.Namespace)
+		s, err := c.Sidecars(v.Namespace)
 		if v.tieringErr = err; err == nil {
 			requests.Go(func() error {
 				v.Tiering, v.tieringErr = readTiering(ctx, s, v.Pod, v.Name)
@@ -98,14 +98,14 @@ func readVolume(ctx context.Context, s *portforward.Sidecars, pod, volume string
 
 // Warm downloads the cold data of a volume or claim, or of a path in it, to the node of its pod.
 func (c *Cluster) Warm(ctx context.Context, name, path string) error {
-	o, err := c.volumeOrClaim(ctx, name)
+	o, err := c.VolumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	} else if o.KeeperOwned() {
 		return fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can warm it; "+
 			"read the files in one of its pods instead", name)
 	}
-	s, err := c.sidecars(o.Namespace)
+	s, err := c.Sidecars(o.Namespace)
 	if err != nil {
 		return err
 	}

@@ -165,7 +165,7 @@ func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
 	switch onSpot := on(spot); {
 	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
 		e.add(doctor.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
-			growCommand(o))
+			GrowCommand(o))
 	case len(members) > 1 && 2*len(onSpot) > len(members):
 		e.add(doctor.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
 			"give class "+o.Spec.Class+" a nodeSelector for non-spot nodes, then run kubectl remora evacuate for each of: "+
@@ -182,4 +182,12 @@ func spot(label map[string]string) bool {
 	return label["cloud.google.com/gke-spot"] == "true" || label["cloud.google.com/gke-preemptible"] == "true" ||
 		label["eks.amazonaws.com/capacityType"] == "SPOT" || label["karpenter.sh/capacity-type"] == "spot" ||
 		label["kubernetes.azure.com/scalesetpriority"] == "spot"
+}
+
+// GrowCommand returns the instruction for giving a single-replica volume three replicas.
+func GrowCommand(o *v1alpha1.VolumeObject) string {
+	if rules.EngineLocal(o) {
+		return "copy its files to a volume of the class replicated (engine local supports only one replica)"
+	}
+	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
 }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/snapshots"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/volume"
@@ -157,7 +158,7 @@ func (b *sandbox) remove(ctx context.Context) error {
 		return cmp.Or(err, pending)
 	})
 	if err == nil && b.plan.settings.Bucket.URL != "" {
-		err = poll(ctx, func() error { return b.admin.DeleteOrphanedSnapshots(ctx) })
+		err = poll(ctx, func() error { return snapshots.DeleteOrphanedSnapshots(ctx, b.admin) })
 	}
 	if err == nil {
 		err = poll(ctx, func() error { return b.deleteKeys(ctx) })

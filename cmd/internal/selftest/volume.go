@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/snapshots"
 	"github.com/remora-storage/remora/cmd/internal/selftest/probe"
 	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -136,13 +136,13 @@ func (v *trial) move(ctx context.Context) (_ string, err error) {
 
 func (v *trial) snapshot(ctx context.Context) (string, error) {
 	began := time.Now()
-	err := v.box.admin.SnapshotVolume(ctx, claimName, snapshotName, false, v.StepTimeout)
+	err := snapshots.SnapshotVolume(ctx, v.box.admin, claimName, snapshotName, false, v.StepTimeout)
 	return fmt.Sprintf("stored in the bucket of class %s in %.1f s", v.plan.class.Name, time.Since(began).Seconds()), err
 }
 
 func (v *trial) restore(ctx context.Context) (string, error) {
 	began := time.Now()
-	if err := v.box.admin.Restore(ctx, admin.RestoreRequest{From: claimName + "@" + snapshotName, To: restoredName}); err != nil {
+	if err := snapshots.Restore(ctx, v.box.admin, snapshots.RestoreRequest{From: claimName + "@" + snapshotName, To: restoredName}); err != nil {
 		return "", err
 	}
 	pod, err := v.box.start(ctx, v.box.claimProbe(restoredName, restoredName, v.plan.usable))

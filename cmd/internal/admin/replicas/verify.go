@@ -1,4 +1,4 @@
-package admin
+package replicas
 
 import (
 	"context"
@@ -10,14 +10,15 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 )
 
 // Verify compares a volume's replicas while it is in use, and returns an error if they differ.
-func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit time.Duration) error {
-	o, err := c.volumeOrClaim(ctx, name)
+func Verify(ctx context.Context, c *admin.Cluster, name string, scrub bool, limit time.Duration) error {
+	o, err := c.VolumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -25,28 +26,28 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		return fmt.Errorf("%s has no data yet; if a pod is waiting for it, see kubectl remora doctor", name)
 	}
 	if len(o.Status.Members) < 2 {
-		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, growCommand(o))
+		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, admin.GrowCommand(o))
 	}
-	s, err := c.state(ctx)
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
-	if err := c.awaitInSync(ctx, s, o); err != nil {
+	if err := awaitInSync(ctx, c, s, o); err != nil {
 		return err
 	}
-	if err := c.awaitDownload(ctx, s, o, limit); err != nil {
+	if err := awaitDownload(ctx, c, s, o, limit); err != nil {
 		return err
 	}
 	request := strconv.FormatInt(time.Now().UnixNano(), 36)
 	if scrub {
 		request = "scrub-" + request
 	}
-	if err := c.annotate(ctx, o, v1alpha1.AnnotationVerify, request); err != nil {
+	if err := c.Annotate(ctx, o, v1alpha1.AnnotationVerify, request); err != nil {
 		return err
 	}
 	var verdict *health.Verdict
-	_, err = await(ctx, limit, func() (bool, error) {
-		err := c.fetchReports(ctx, s)
+	_, err = admin.Await(ctx, limit, func() (bool, error) {
+		err := c.FetchReports(ctx, s)
 		for _, m := range o.Status.Members {
 			if v := s.Replica(o, m).Verdict; v != nil && v.Request == request {
 				verdict = v
@@ -54,7 +55,7 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		}
 		return verdict != nil, err
 	})
-	switch err = errors.Join(err, c.annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationVerify, nil)); {
+	switch err = errors.Join(err, c.Annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationVerify, nil)); {
 	case err != nil:
 		return err
 	case verdict == nil:
@@ -66,22 +67,22 @@ func (c *Cluster) Verify(ctx context.Context, name string, scrub bool, limit tim
 		}
 		return fmt.Errorf("%s: the replicas differ or could not all be compared: %s", name, problems)
 	}
-	c.printLine("%s: all replicas are the same at log position %d", name, verdict.Index)
+	c.PrintLine("%s: all replicas are the same at log position %d", name, verdict.Index)
 	if scrub {
-		c.printLine("all content was read; blocks repaired: %d", verdict.Healed)
+		c.PrintLine("all content was read; blocks repaired: %d", verdict.Healed)
 	}
 	return nil
 }
 
 // awaitInSync waits until all voters are in sync. It waits only as long as a replica's handover
 // from a terminated pod to the keeper takes.
-func (c *Cluster) awaitInSync(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject) error {
+func awaitInSync(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alpha1.VolumeObject) error {
 	const handoverTimeout = 20 * time.Second
 	var behind []string
-	ok, err := await(ctx, handoverTimeout, func() (bool, error) {
-		err := c.fetchReports(ctx, s)
+	ok, err := admin.Await(ctx, handoverTimeout, func() (bool, error) {
+		err := c.FetchReports(ctx, s)
 		behind = nil
-		for _, r := range statusOf(o, s).Replicas {
+		for _, r := range admin.StatusOf(o, s).Replicas {
 			if r.Role == v1alpha1.RoleVoter && r.State != status.InSync {
 				behind = append(behind, "the replica on "+r.Node+" is "+r.State)
 			}
@@ -97,14 +98,14 @@ func (c *Cluster) awaitInSync(ctx context.Context, s *rules.State, o *v1alpha1.V
 
 // awaitDownload waits until the replicas have the content of a lazy restore, without which they have
 // no digest.
-func (c *Cluster) awaitDownload(ctx context.Context, s *rules.State, o *v1alpha1.VolumeObject, limit time.Duration) error {
+func awaitDownload(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alpha1.VolumeObject, limit time.Duration) error {
 	d, _ := s.Download(o)
 	if d == nil {
 		return nil
 	}
-	c.printLine("%s: waiting, because it is still %v", o.Name, d)
-	ok, err := await(ctx, limit, func() (bool, error) {
-		err := c.fetchReports(ctx, s)
+	c.PrintLine("%s: waiting, because it is still %v", o.Name, d)
+	ok, err := admin.Await(ctx, limit, func() (bool, error) {
+		err := c.FetchReports(ctx, s)
 		d, _ = s.Download(o)
 		return d == nil, err
 	})

@@ -1,4 +1,4 @@
-package admin
+package snapshots
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
@@ -36,19 +37,19 @@ func (s foundSnapshot) time() time.Time { return cmp.Or(s.Status.Time, s.Creatio
 
 // listSnapshots returns the Snapshots that include a Volume or claim, oldest first. The volume need
 // not exist anymore. An empty name selects all Snapshots.
-func (c *Cluster) listSnapshots(ctx context.Context, volume string) ([]foundSnapshot, error) {
+func listSnapshots(ctx context.Context, c *admin.Cluster, volume string) ([]foundSnapshot, error) {
 	if volume != "" && len(validation.IsDNS1123Subdomain(volume)) > 0 {
 		return nil, fmt.Errorf("invalid volume %q; allowed: the name of a Volume or claim; "+
 			"fix: use, for example, data-db-0", volume)
 	}
 	var list v1alpha1.List[v1alpha1.Snapshot]
-	if err := c.objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
+	if err := c.Objects.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
 		return nil, err
 	}
 	// Snapshots list a claim's Volume under the name of the claim, so also match the Volume's ID.
 	id := volume
 	if volume != "" && c.Namespace != "" {
-		if o, err := c.volumeOrClaim(ctx, volume); err == nil {
+		if o, err := c.VolumeOrClaim(ctx, volume); err == nil {
 			id = o.ID()
 		} else if !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
 			return nil, err
@@ -69,7 +70,7 @@ func (c *Cluster) listSnapshots(ctx context.Context, volume string) ([]foundSnap
 }
 
 // findSnapshot resolves NAME, VOLUME@NAME or VOLUME@N.
-func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found foundSnapshot, _ error) {
+func findSnapshot(ctx context.Context, c *admin.Cluster, reference string) (found foundSnapshot, _ error) {
 	volume, which, hasAt := strings.Cut(reference, "@")
 	if volume == "" || hasAt && which == "" {
 		return found, fmt.Errorf("invalid snapshot %q; allowed: NAME, VOLUME@NAME or VOLUME@N; "+
@@ -77,11 +78,11 @@ func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found fou
 	} else if !hasAt {
 		volume, which = "", reference
 	}
-	all, err := c.listSnapshots(ctx, volume)
+	all, err := listSnapshots(ctx, c, volume)
 	if err != nil {
 		return found, err
 	}
-	which = c.snapshotName(ctx, which)
+	which = snapshotName(ctx, c, which)
 	var choices []string
 	for _, s := range all {
 		if s.Name == which || s.member.Number != 0 && strconv.FormatUint(s.member.Number, 10) == which {
@@ -102,19 +103,19 @@ func (c *Cluster) findSnapshot(ctx context.Context, reference string) (found fou
 
 // snapshotName translates the name of a VolumeSnapshot or VolumeGroupSnapshot into that of its Snapshot.
 // It returns numbers, the names of Snapshots, and names that it cannot look up unchanged.
-func (c *Cluster) snapshotName(ctx context.Context, name string) string {
+func snapshotName(ctx context.Context, c *admin.Cluster, name string) string {
 	var s snapv1.VolumeSnapshot
 	var group groupv1.VolumeGroupSnapshot
 	key := client.ObjectKey{Namespace: c.Namespace, Name: name}
-	if _, err := strconv.ParseUint(name, 10, 64); err == nil || !apierrors.IsNotFound(c.objects.Get(ctx, key, &v1alpha1.Snapshot{})) {
+	if _, err := strconv.ParseUint(name, 10, 64); err == nil || !apierrors.IsNotFound(c.Objects.Get(ctx, key, &v1alpha1.Snapshot{})) {
 		return name
-	} else if c.objects.Get(ctx, key, &s) == nil {
+	} else if c.Objects.Get(ctx, key, &s) == nil {
 		if s.Status == nil || s.Status.VolumeGroupSnapshotName == nil {
 			return inventory.ContentPrefix + string(s.UID)
 		}
 		key.Name = *s.Status.VolumeGroupSnapshotName
 	}
-	if c.objects.Get(ctx, key, &group) != nil {
+	if c.Objects.Get(ctx, key, &group) != nil {
 		return name
 	}
 	return inventory.GroupContentPrefix + string(group.UID)

@@ -1,4 +1,5 @@
-package admin
+// Package replicas implements the `kubectl remora` commands that move and compare replicas, and prepare nodes for their removal.
+package replicas
 
 import (
 	"cmp"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
@@ -26,30 +28,30 @@ const (
 )
 
 // Move asks the controller to move a replica, and waits up to wait for the move to finish.
-func (c *Cluster) Move(ctx context.Context, name string, m v1alpha1.Move, wait time.Duration) error {
-	o, err := c.volumeOrClaim(ctx, name)
+func Move(ctx context.Context, c *admin.Cluster, name string, m v1alpha1.Move, wait time.Duration) error {
+	o, err := c.VolumeOrClaim(ctx, name)
 	if err != nil {
 		return err
 	}
-	s, err := c.state(ctx)
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
 	if err := s.CheckMove(o, m); err != nil {
 		return fmt.Errorf("cannot move the replica of %s: %w", name, err)
 	}
-	return c.move(ctx, o, m, wait)
+	return move(ctx, c, o, m, wait)
 }
 
-func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1.Move, wait time.Duration) error {
+func move(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject, m v1alpha1.Move, wait time.Duration) error {
 	key, began, before := client.ObjectKeyFromObject(o), time.Now(), slices.Clone(o.Status.Members)
-	if err := c.annotate(ctx, o, v1alpha1.AnnotationMove, rules.FormatMove(m)); err != nil {
+	if err := c.Annotate(ctx, o, v1alpha1.AnnotationMove, rules.FormatMove(m)); err != nil {
 		return err
 	}
 	until := func(limit time.Duration, done func() bool) (bool, error) {
-		return await(ctx, limit, func() (bool, error) {
+		return admin.Await(ctx, limit, func() (bool, error) {
 			o = &v1alpha1.VolumeObject{}
-			err := c.objects.Get(ctx, key, o)
+			err := c.Objects.Get(ctx, key, o)
 			return err == nil && done(), err
 		})
 	}
@@ -69,9 +71,9 @@ func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1
 			"version runs; it stays requested. To cancel it: kubectl -n %s annotate volumes.remora.dev %s %s-",
 			key, m.To, key.Namespace, key.Name, v1alpha1.AnnotationMove)
 	case stays():
-		return c.whyNotMoved(ctx, o, began)
+		return whyNotMoved(ctx, c, o, began)
 	}
-	if c.printLine("%s: moving the replica from %s to %s", key, m.From, to); wait == 0 {
+	if c.PrintLine("%s: moving the replica from %s to %s", key, m.From, to); wait == 0 {
 		return nil
 	}
 	switch ended, err := until(wait-time.Since(began), func() bool { return stays() || !slices.ContainsFunc(o.Status.Members, moving) }); {
@@ -80,9 +82,9 @@ func (c *Cluster) move(ctx context.Context, o *v1alpha1.VolumeObject, m v1alpha1
 	case !ended:
 		return fmt.Errorf("the move of %s has not finished after %v, and continues; see kubectl remora status -n %s", key, wait, key.Namespace)
 	case stays():
-		return c.whyNotMoved(ctx, o, began)
+		return whyNotMoved(ctx, c, o, began)
 	}
-	c.printLine("%s: the replica is on %s", key, to)
+	c.PrintLine("%s: the replica is on %s", key, to)
 	return nil
 }
 
@@ -91,11 +93,11 @@ func sameReplica(m v1alpha1.Member) func(v1alpha1.Member) bool {
 }
 
 // whyNotMoved returns the controller's explanation, which follows its update of the Volume.
-func (c *Cluster) whyNotMoved(ctx context.Context, o *v1alpha1.VolumeObject, since time.Time) error {
+func whyNotMoved(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject, since time.Time) error {
 	why := fmt.Sprintf("see kubectl -n %s describe volumes.remora.dev %s", o.Namespace, o.Name)
-	_, err := await(ctx, 5*time.Second, func() (found bool, _ error) {
+	_, err := admin.Await(ctx, 5*time.Second, func() (found bool, _ error) {
 		var events corev1.EventList
-		err := c.objects.List(ctx, &events, client.InNamespace(o.Namespace), client.MatchingFields{"involvedObject.name": o.Name})
+		err := c.Objects.List(ctx, &events, client.InNamespace(o.Namespace), client.MatchingFields{"involvedObject.name": o.Name})
 		for _, e := range events.Items {
 			if (e.Reason == rules.ReasonMoveRefused || e.Reason == rules.ReasonMoveAborted) &&
 				!e.LastTimestamp.Time.Before(since.Truncate(time.Second)) {
@@ -110,7 +112,7 @@ func (c *Cluster) whyNotMoved(ctx context.Context, o *v1alpha1.VolumeObject, sin
 // policyOf returns the policy with which the controller runs.
 func policyOf(s *rules.State) placement.Policy {
 	policy := rules.Defaults().Rebalance
-	if i := slices.IndexFunc(s.OwnPods, readyController); i >= 0 {
+	if i := slices.IndexFunc(s.OwnPods, admin.ReadyController); i >= 0 {
 		for _, arg := range s.OwnPods[i].Spec.Containers[0].Args {
 			if value, is := strings.CutPrefix(arg, "--rebalance="); is {
 				policy = placement.Policy(value)
@@ -130,13 +132,13 @@ func choosePolicy(s *rules.State, asked placement.Policy) placement.Policy {
 
 // PrintPlan prints the moves of a policy, and their effect on the disks. An empty policy means the
 // controller's.
-func (c *Cluster) PrintPlan(ctx context.Context, policy placement.Policy) error {
-	s, err := c.state(ctx)
+func PrintPlan(ctx context.Context, c *admin.Cluster, policy placement.Policy) error {
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
 	policy, before := choosePolicy(s, policy), s.DiskUsages()
-	c.printLine("policy: %s (the controller's is %s)", policy, policyOf(s))
+	c.PrintLine("policy: %s (the controller's is %s)", policy, policyOf(s))
 	changing := 0
 	for _, o := range s.Volumes {
 		if len(o.Status.Nodes) > 1 && o.Status.Phase == v1alpha1.VolumeReady && !s.Settled(o) {
@@ -172,19 +174,19 @@ func (c *Cluster) PrintPlan(ctx context.Context, policy placement.Policy) error 
 
 // Rebalance requests the moves of a policy one at a time, until none is left. An empty policy means the
 // controller's.
-func (c *Cluster) Rebalance(ctx context.Context, policy placement.Policy, wait time.Duration) error {
+func Rebalance(ctx context.Context, c *admin.Cluster, policy placement.Policy, wait time.Duration) error {
 	for made := 0; ; {
-		s, err := c.state(ctx)
+		s, err := c.State(ctx)
 		if err != nil {
 			return err
 		}
 		moves := rules.Plan(s, choosePolicy(s, policy), 1)
 		if len(moves) == 0 {
-			c.printLine("replicas moved: %d; no other move is needed, or possible now", made)
+			c.PrintLine("replicas moved: %d; no other move is needed, or possible now", made)
 			return nil
 		}
 		for _, o := range moves[0].Volumes {
-			if err := c.move(ctx, o, moves[0].Move, wait); err != nil {
+			if err := move(ctx, c, o, moves[0].Move, wait); err != nil {
 				return err
 			}
 			made++

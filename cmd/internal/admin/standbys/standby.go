@@ -1,4 +1,5 @@
-package admin
+// Package standbys implements the `kubectl remora` commands that show standbys and switch between sites.
+package standbys
 
 import (
 	"cmp"
@@ -14,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
@@ -47,7 +49,7 @@ func (s StandbyStatus) Until() string {
 
 func standbyStatusOf(o *v1alpha1.VolumeObject, now time.Time) StandbyStatus {
 	s := &o.Status.Standby
-	row := StandbyStatus{Claim: claimOrName(o), Role: s.Role, ActiveSite: fmt.Sprintf("%.8s", s.ActiveSite),
+	row := StandbyStatus{Claim: admin.ClaimOrName(o), Role: s.Role, ActiveSite: fmt.Sprintf("%.8s", s.ActiveSite),
 		Message: cmp.Or(s.Message, s.Keeper.Report.Error)}
 	switch {
 	case s.Role == "":
@@ -83,10 +85,10 @@ type Selection struct {
 }
 
 // selectVolumes returns the selected Volumes, sorted by ID. That order is the same at every site.
-func (c *Cluster) selectVolumes(ctx context.Context, s Selection) (chosen []*v1alpha1.VolumeObject, _ error) {
+func selectVolumes(ctx context.Context, c *admin.Cluster, s Selection) (chosen []*v1alpha1.VolumeObject, _ error) {
 	if s.Selector != nil {
 		var claims corev1.PersistentVolumeClaimList
-		if err := c.objects.List(ctx, &claims, client.InNamespace(c.Namespace), client.MatchingLabelsSelector{Selector: s.Selector}); err != nil {
+		if err := c.Objects.List(ctx, &claims, client.InNamespace(c.Namespace), client.MatchingLabelsSelector{Selector: s.Selector}); err != nil {
 			return nil, err
 		} else if len(claims.Items) == 0 {
 			return nil, fmt.Errorf("no claim in namespace %s matches %q; fix: see kubectl get pvc --show-labels", c.Namespace, s.Selector)
@@ -96,7 +98,7 @@ func (c *Cluster) selectVolumes(ctx context.Context, s Selection) (chosen []*v1a
 		}
 	}
 	for _, name := range s.Names {
-		o, err := c.volumeOrClaim(ctx, name)
+		o, err := c.VolumeOrClaim(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +106,7 @@ func (c *Cluster) selectVolumes(ctx context.Context, s Selection) (chosen []*v1a
 	}
 	if len(s.Names) == 0 {
 		var all v1alpha1.VolumeObjectList
-		if err := c.objects.List(ctx, &all, client.InNamespace(c.Namespace)); err != nil {
+		if err := c.Objects.List(ctx, &all, client.InNamespace(c.Namespace)); err != nil {
 			return nil, err
 		}
 		for i, o := range all.Items {
@@ -118,8 +120,8 @@ func (c *Cluster) selectVolumes(ctx context.Context, s Selection) (chosen []*v1a
 }
 
 // Standbys returns the status of the selected claims, by name.
-func (c *Cluster) Standbys(ctx context.Context, s Selection) ([]StandbyStatus, error) {
-	all, err := c.selectVolumes(ctx, s)
+func Standbys(ctx context.Context, c *admin.Cluster, s Selection) ([]StandbyStatus, error) {
+	all, err := selectVolumes(ctx, c, s)
 	rows := []StandbyStatus{}
 	for _, o := range all {
 		rows = append(rows, standbyStatusOf(o, time.Now()))
@@ -129,15 +131,15 @@ func (c *Cluster) Standbys(ctx context.Context, s Selection) ([]StandbyStatus, e
 }
 
 // PrintStandbys prints the result of Standbys.
-func (c *Cluster) PrintStandbys(ctx context.Context, s Selection, asJSON bool) error {
-	rows, err := c.Standbys(ctx, s)
+func PrintStandbys(ctx context.Context, c *admin.Cluster, s Selection, asJSON bool) error {
+	rows, err := Standbys(ctx, c, s)
 	switch {
 	case err != nil:
 		return err
 	case asJSON:
-		return c.printJSON(rows)
+		return c.PrintJSON(rows)
 	case len(rows) == 0:
-		c.printLine("no volume in %s is a standby or can have one; see docs/backup/standby.md", c.Namespace)
+		c.PrintLine("no volume in %s is a standby or can have one; see docs/backup/standby.md", c.Namespace)
 		return nil
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
@@ -148,7 +150,7 @@ func (c *Cluster) PrintStandbys(ctx context.Context, s Selection, asJSON bool) e
 	err = table.Flush()
 	for _, r := range rows {
 		if r.Message != "" {
-			c.printLine("%s: %s", r.Claim, r.Message)
+			c.PrintLine("%s: %s", r.Claim, r.Message)
 		}
 	}
 	return err

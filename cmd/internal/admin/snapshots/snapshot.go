@@ -1,9 +1,9 @@
-package admin
+// Package snapshots implements the `kubectl remora` commands that take, list, delete, restore and revert to snapshots.
+package snapshots
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/internal/plain"
@@ -28,8 +29,8 @@ import (
 
 // SnapshotVolume is like CreateSnapshot for one Volume or claim. An empty name means the volume's
 // name followed by the current time.
-func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, full bool, wait time.Duration) error {
-	o, err := c.volumeOrClaim(ctx, volume)
+func SnapshotVolume(ctx context.Context, c *admin.Cluster, volume, name string, full bool, wait time.Duration) error {
+	o, err := c.VolumeOrClaim(ctx, volume)
 	if apierrors.IsNotFound(err) {
 		return fmt.Errorf("%w; if %s is the snapshot's name, select pods with -l app=db, or volumes with "+
 			"--volume data-db-0", err, volume)
@@ -46,7 +47,7 @@ func (c *Cluster) SnapshotVolume(ctx context.Context, volume, name string, full 
 	}
 	s := snapshotSpecOf(o)
 	s.Full = full
-	return c.CreateSnapshot(ctx, name, s, wait)
+	return CreateSnapshot(ctx, c, name, s, wait)
 }
 
 // snapshotSpecOf returns the spec of a Snapshot of one volume.
@@ -58,29 +59,29 @@ func snapshotSpecOf(o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
 }
 
 // CreateSnapshot creates a Snapshot object and waits up to wait until the snapshot is stored.
-func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
+func CreateSnapshot(ctx context.Context, c *admin.Cluster, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}, Spec: s}
-	if err := c.objects.Create(ctx, o); apierrors.IsAlreadyExists(err) {
-		return c.nameIsTaken(ctx, o)
+	if err := c.Objects.Create(ctx, o); apierrors.IsAlreadyExists(err) {
+		return nameIsTaken(ctx, c, o)
 	} else if err != nil {
 		return err
 	} else if wait == 0 {
-		c.printLine("%s was requested; kubectl remora snapshot list shows its progress", name)
+		c.PrintLine("%s was requested; kubectl remora snapshot list shows its progress", name)
 		return nil
 	}
 	reported, explained := "", false
-	stored, err := await(ctx, wait, func() (bool, error) {
-		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+	stored, err := admin.Await(ctx, wait, func() (bool, error) {
+		err := c.Objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		progress.From(ctx).SetPhase(strings.ToLower(string(cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending))))
 		if o.Status.Phase == v1alpha1.SnapshotFailed {
 			return false, fmt.Errorf("%s has failed: %s", name, plain.Line(o.Status.Message))
 		} else if o.Status.Message != reported && o.Status.Message != "" {
 			reported = o.Status.Message
-			c.printLine("%s: %s", name, reported)
+			c.PrintLine("%s: %s", name, reported)
 		}
 		if o.Status.Phase == v1alpha1.SnapshotUploading && !explained {
 			explained = true
-			c.noteDownloads(ctx, o)
+			c.NoteDownloads(ctx, o)
 		}
 		return o.Status.Phase == v1alpha1.SnapshotStored, err
 	})
@@ -88,13 +89,13 @@ func (c *Cluster) CreateSnapshot(ctx context.Context, name string, s v1alpha1.Sn
 		return cmp.Or(err, fmt.Errorf("%s is not stored after %v and is still in progress; see kubectl remora snapshot list",
 			name, wait))
 	}
-	c.printLine("%s: %s; consistency: %s", name, cmp.Or(volumesOf(o), "empty, because the claim has never been mounted"),
+	c.PrintLine("%s: %s; consistency: %s", name, cmp.Or(volumesOf(o), "empty, because the claim has never been mounted"),
 		o.Status.Consistency)
 	return nil
 }
 
-func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
-	if err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
+func nameIsTaken(ctx context.Context, c *admin.Cluster, o *v1alpha1.Snapshot) error {
+	if err := c.Objects.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		return err
 	}
 	fix := "choose another name"
@@ -109,40 +110,36 @@ func (c *Cluster) nameIsTaken(ctx context.Context, o *v1alpha1.Snapshot) error {
 func volumesOf(o *v1alpha1.Snapshot) string {
 	var names []string
 	for _, v := range o.Status.Volumes {
-		names = append(names, memberName(v))
+		names = append(names, admin.MemberName(v))
 	}
 	return strings.Join(names, ", ")
 }
 
-func memberName(v v1alpha1.SnapshotVolume) string {
-	return strings.TrimSuffix(fmt.Sprintf("%s@%d", v.Name, v.Number), "@0")
-}
-
 // Snapshots lists the Snapshot objects that include a volume, or all if volume is empty, oldest
 // first.
-func (c *Cluster) Snapshots(ctx context.Context, volume string, asJSON bool) error {
-	all, err := c.listSnapshots(ctx, volume)
-	if err == nil && len(all) == 0 && c.namespaceIsDeleted(ctx) {
-		return c.listOrphans(ctx, []string{c.Namespace}, volume, asJSON)
+func Snapshots(ctx context.Context, c *admin.Cluster, volume string, asJSON bool) error {
+	all, err := listSnapshots(ctx, c, volume)
+	if err == nil && len(all) == 0 && c.NamespaceIsDeleted(ctx) {
+		return listOrphans(ctx, c, []string{c.Namespace}, volume, asJSON)
 	}
 	switch {
 	case err != nil:
 		return err
 	case asJSON:
-		return c.printJSON(map[string]any{"snapshots": all})
+		return c.PrintJSON(map[string]any{"snapshots": all})
 	case len(all) == 0 && volume != "":
-		c.printLine("There are no snapshots of %s. To create one: kubectl remora snapshot create %[1]s", volume)
+		c.PrintLine("There are no snapshots of %s. To create one: kubectl remora snapshot create %[1]s", volume)
 		return nil
 	case len(all) == 0:
-		c.printLine("There are no Snapshots. Snapshots in a bucket appear soon after a pod in the namespace uses that " +
+		c.PrintLine("There are no Snapshots. Snapshots in a bucket appear soon after a pod in the namespace uses that " +
 			"bucket's class, if the bucket is reachable.")
-		c.printLine("To list those of a lost cluster, name one of its namespaces with -n, before you create it here.")
+		c.PrintLine("To list those of a lost cluster, name one of its namespaces with -n, before you create it here.")
 		return nil
 	}
-	return c.printSnapshots(all)
+	return printSnapshots(c, all)
 }
 
-func (c *Cluster) printSnapshots(all []foundSnapshot) error {
+func printSnapshots(c *admin.Cluster, all []foundSnapshot) error {
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NAMESPACE\tNAME\tTIME\tPHASE\tCONSISTENCY\tVOLUMES\tMESSAGE")
 	for _, o := range all {
@@ -154,24 +151,24 @@ func (c *Cluster) printSnapshots(all []foundSnapshot) error {
 }
 
 // ShowSnapshot prints the Snapshot that NAME, VOLUME@NAME or VOLUME@N refers to.
-func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON bool) error {
-	o, err := c.findSnapshot(ctx, reference)
-	if errors.Is(err, errNoSnapshot) && c.namespaceIsDeleted(ctx) {
-		o, err = c.findOrphan(ctx, reference)
+func ShowSnapshot(ctx context.Context, c *admin.Cluster, reference string, asJSON bool) error {
+	o, err := findSnapshot(ctx, c, reference)
+	if errors.Is(err, errNoSnapshot) && c.NamespaceIsDeleted(ctx) {
+		o, err = findOrphan(ctx, c, reference)
 	}
 	if err != nil {
 		return err
 	} else if asJSON {
-		return c.printJSON(o)
+		return c.PrintJSON(o)
 	}
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	plain.Fprintf(t, "name\t%s\ntime\t%s\nphase\t%s\nconsistency\t%s\nschedule\t%s\nclass\t%s\n", o.Name,
 		o.time().Format(time.RFC3339), cmp.Or(o.Status.Phase, v1alpha1.SnapshotPending),
 		cmp.Or(o.Status.Consistency, "-"), cmp.Or(o.Labels[v1alpha1.LabelSchedule], "-"), cmp.Or(o.Status.Class, "-"))
-	scrubs := c.scrubResults(ctx)
+	scrubs := c.ScrubResults(ctx)
 	for _, v := range o.Status.Volumes {
-		plain.Fprintf(t, "volume\t%s, %s\n", memberName(v), status.FormatBytes(uint64(v.Bytes)))
-		if text := scrubs.warning(v); text != "" {
+		plain.Fprintf(t, "volume\t%s, %s\n", admin.MemberName(v), status.FormatBytes(uint64(v.Bytes)))
+		if text := scrubs.Warning(v); text != "" {
 			plain.Fprintf(t, "warning\t%s\n", text)
 		}
 	}
@@ -181,23 +178,17 @@ func (c *Cluster) ShowSnapshot(ctx context.Context, reference string, asJSON boo
 	return t.Flush()
 }
 
-func (c *Cluster) printJSON(v any) error {
-	e := json.NewEncoder(c.Out)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
-}
-
 // DiffSnapshots makes the sidecar of a volume's pod compare two snapshots of the volume.
-func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string, report func(browse.Change) error,
+func DiffSnapshots(ctx context.Context, c *admin.Cluster, volume, older, newer string, report func(browse.Change) error,
 ) error {
 	const alternative = "run remora snapshot diff with --bucket and --key (docs/backup/offline-tools.md#work-with-snapshots)"
-	o, err := c.volumeOrClaim(ctx, volume)
+	o, err := c.VolumeOrClaim(ctx, volume)
 	if err != nil {
 		return err
 	} else if o.KeeperOwned() {
 		return fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can read its snapshots; %s", volume, alternative)
 	}
-	s, err := c.sidecars(o.Namespace)
+	s, err := c.Sidecars(o.Namespace)
 	if err != nil {
 		return err
 	}
@@ -208,7 +199,7 @@ func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string
 		return fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can read its snapshots; "+
 			"start a pod that mounts the volume, or %s", volume, alternative)
 	}
-	older, newer = c.snapshotName(ctx, older), c.snapshotName(ctx, newer)
+	older, newer = snapshotName(ctx, c, older), snapshotName(ctx, c, newer)
 	body, err := s.Post(ctx, pod, "/snapshots/diff?"+url.Values{"volume": {o.Name}, "from": {older}, "to": {newer}}.Encode())
 	if errors.Is(err, portforward.ErrHostNetwork) {
 		return fmt.Errorf("pod %s has hostNetwork: true, so its sidecar has no port; %s", pod, alternative)
@@ -221,13 +212,13 @@ func (c *Cluster) DiffSnapshots(ctx context.Context, volume, older, newer string
 
 // DeleteSnapshot makes the controller delete a snapshot from the bucket, and waits for the
 // deletion. The name may be VOLUME@NAME or VOLUME@N if the snapshot includes no other volume.
-func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
-	if c.namespaceIsDeleted(ctx) {
-		return c.deleteOrphan(ctx, name)
+func DeleteSnapshot(ctx context.Context, c *admin.Cluster, name string) error {
+	if c.NamespaceIsDeleted(ctx) {
+		return deleteOrphan(ctx, c, name)
 	}
 	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
 	if strings.Contains(name, "@") {
-		found, err := c.findSnapshot(ctx, name)
+		found, err := findSnapshot(ctx, c, name)
 		if err != nil {
 			return err
 		}
@@ -237,23 +228,23 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 				name, o.Name, cmp.Or(volumesOf(o), "no volumes selected yet"), o.Namespace)
 		}
 	}
-	if err := c.checkNoPendingRestore(ctx, o.Name); err != nil {
+	if err := checkNoPendingRestore(ctx, c, o.Name); err != nil {
 		return err
 	}
-	if err := c.annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
+	if err := c.Annotate(ctx, o, v1alpha1.AnnotationDeleteData, "true"); err != nil {
 		return err
 	}
 	uid, failed, reported := o.UID, o.Status.Phase == v1alpha1.SnapshotFailed, o.Status.Message
-	gone, err := await(ctx, 90*time.Second, func() (bool, error) {
+	gone, err := admin.Await(ctx, 90*time.Second, func() (bool, error) {
 		o.Annotations = nil
-		err := c.objects.Get(ctx, client.ObjectKeyFromObject(o), o)
+		err := c.Objects.Get(ctx, client.ObjectKeyFromObject(o), o)
 		if err == nil && o.UID == uid && o.Annotations[v1alpha1.AnnotationDeleteData] == "" {
 			return false, fmt.Errorf("%s was not deleted, because a VolumeSnapshotContent uses it, a revert needs it, or another "+
 				"site is active; fix: see kubectl events -n %s --for snapshots.remora.dev/%s", name, o.Namespace, o.Name)
 		}
 		if o.UID == uid && o.Status.Message != reported {
 			reported = o.Status.Message
-			c.printLine("%s: %s; the controller keeps trying even if this command exits", name, reported)
+			c.PrintLine("%s: %s; the controller keeps trying even if this command exits", name, reported)
 		}
 		return apierrors.IsNotFound(err) || o.UID != uid, client.IgnoreNotFound(err)
 	})
@@ -264,6 +255,6 @@ func (c *Cluster) DeleteSnapshot(ctx context.Context, name string) error {
 	if failed {
 		name = "the failed " + name
 	}
-	c.printLine("%s is deleted", name)
+	c.PrintLine("%s is deleted", name)
 	return nil
 }

@@ -1,4 +1,4 @@
-package admin
+package standbys
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
@@ -24,8 +25,8 @@ type Switchover struct {
 
 // Switch requests a promotion or a demotion for one claim after another, and then waits for all. If two sites
 // race, one of them is refused the first claim and leaves the others alone.
-func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
-	all, err := c.selectVolumes(ctx, r.Selection)
+func Switch(ctx context.Context, c *admin.Cluster, r Switchover) error {
+	all, err := selectVolumes(ctx, c, r.Selection)
 	if err != nil {
 		return err
 	}
@@ -35,12 +36,12 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 		}
 	}
 	if r.Action == volume.ForcePromote {
-		if r.At, err = c.announceLoss(all, r.At); err != nil {
+		if r.At, err = announceLoss(c, all, r.At); err != nil {
 			return err
 		}
 	}
 	for _, o := range all {
-		if err := c.requestSwitch(ctx, o, r); err != nil {
+		if err := requestSwitch(ctx, c, o, r); err != nil {
 			return withClaim(o, err)
 		}
 	}
@@ -49,13 +50,13 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 		want = v1alpha1.SiteStandby
 	}
 	for _, o := range all {
-		if err := c.awaitSwitch(ctx, o, r.Wait, func(now *v1alpha1.VolumeObject) bool { return now.Status.Standby.Role == want }); err != nil {
+		if err := awaitSwitch(ctx, c, o, r.Wait, func(now *v1alpha1.VolumeObject) bool { return now.Status.Standby.Role == want }); err != nil {
 			return withClaim(o, err)
 		}
 		if r.Action == volume.Forget {
-			c.printLine("%s: the pins of former sites are released", claimOrName(o))
+			c.PrintLine("%s: the pins of former sites are released", admin.ClaimOrName(o))
 		} else {
-			c.printLine("%s: %s", claimOrName(o), want)
+			c.PrintLine("%s: %s", admin.ClaimOrName(o), want)
 		}
 	}
 	return nil
@@ -63,14 +64,14 @@ func (c *Cluster) Switch(ctx context.Context, r Switchover) error {
 
 // withClaim prefixes an error with the name of a volume's claim, unless it starts with that name.
 func withClaim(o *v1alpha1.VolumeObject, err error) error {
-	if strings.HasPrefix(err.Error(), claimOrName(o)+" ") {
+	if strings.HasPrefix(err.Error(), admin.ClaimOrName(o)+" ") {
 		return err
 	}
-	return fmt.Errorf("%s: %w", claimOrName(o), err)
+	return fmt.Errorf("%s: %w", admin.ClaimOrName(o), err)
 }
 
 // announceLoss prints what a forced promotion keeps, and returns its time. Zero means the newest state.
-func (c *Cluster) announceLoss(all []*v1alpha1.VolumeObject, at time.Time) (_ time.Time, err error) {
+func announceLoss(c *admin.Cluster, all []*v1alpha1.VolumeObject, at time.Time) (_ time.Time, err error) {
 	lossy := slices.DeleteFunc(slices.Clone(all), func(o *v1alpha1.VolumeObject) bool { return !o.IsStandby() || o.Status.Standby.Released() })
 	if at.IsZero() && len(lossy) > 0 && len(all) > 1 {
 		if at, err = commonTime(all); err != nil {
@@ -79,7 +80,7 @@ func (c *Cluster) announceLoss(all []*v1alpha1.VolumeObject, at time.Time) (_ ti
 	}
 	for _, o := range lossy {
 		if until := cmp.Or(at, standbyStatusOf(o, time.Now()).RecoverableUntil); !until.IsZero() {
-			c.printLine("%s: writes after %s (%v ago) can be lost", claimOrName(o), until.UTC().Format(time.RFC3339Nano),
+			c.PrintLine("%s: writes after %s (%v ago) can be lost", admin.ClaimOrName(o), until.UTC().Format(time.RFC3339Nano),
 				max(0, time.Since(until)).Round(time.Second))
 		}
 	}
@@ -99,7 +100,7 @@ func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
 		s := &o.Status.Standby
 		if r, _ := volume.ParseSiteRequest(s.Request); !r.At.IsZero() && s.Refusal == "" && s.Role != v1alpha1.SiteStandby {
 			requested = cmp.Or(requested, r.At)
-			ends = append(ends, claimOrName(o)+": already promoted to "+r.At.UTC().Format(time.RFC3339))
+			ends = append(ends, admin.ClaimOrName(o)+": already promoted to "+r.At.UTC().Format(time.RFC3339))
 			continue
 		}
 		for _, w := range s.Windows {
@@ -115,7 +116,7 @@ func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
 				newest = w.Until.Time
 			}
 		}
-		ends = append(ends, claimOrName(o)+": "+standbyStatusOf(o, newest).Until())
+		ends = append(ends, admin.ClaimOrName(o)+": "+standbyStatusOf(o, newest).Until())
 	}
 	const separately = "promote them one by one if they need not be consistent"
 	if common = cmp.Or(requested, common); common.IsZero() {
@@ -130,10 +131,10 @@ func commonTime(all []*v1alpha1.VolumeObject) (common time.Time, _ error) {
 
 // requestSwitch annotates a Volume until the controller has answered. For a promotion, it also waits until the
 // bucket names this site.
-func (c *Cluster) requestSwitch(ctx context.Context, seen *v1alpha1.VolumeObject, r Switchover) error {
+func requestSwitch(ctx context.Context, c *admin.Cluster, seen *v1alpha1.VolumeObject, r Switchover) error {
 	sent := ""
-	answered, err := await(ctx, r.Wait, func() (bool, error) {
-		o, err := c.volume(ctx, seen.Name)
+	answered, err := admin.Await(ctx, r.Wait, func() (bool, error) {
+		o, err := c.Volume(ctx, seen.Name)
 		switch {
 		case err != nil || sent != "" && o.Status.Standby.Request == sent:
 			return true, err
@@ -143,23 +144,23 @@ func (c *Cluster) requestSwitch(ctx context.Context, seen *v1alpha1.VolumeObject
 			return true, errors.New("the active site has just changed; fix: check kubectl remora standby status")
 		}
 		sent = volume.SiteRequest{Action: r.Action, Generation: o.Status.Generation, At: r.At}.String()
-		return false, c.annotate(ctx, o, v1alpha1.AnnotationStandby, sent)
+		return false, c.Annotate(ctx, o, v1alpha1.AnnotationStandby, sent)
 	})
 	if err != nil {
 		return err
 	} else if !answered {
 		return errors.New("the controller has not answered the request; fix: see kubectl remora doctor")
 	}
-	return c.awaitSwitch(ctx, seen, r.Wait, func(o *v1alpha1.VolumeObject) bool {
+	return awaitSwitch(ctx, c, seen, r.Wait, func(o *v1alpha1.VolumeObject) bool {
 		return o.Status.Standby.Role != v1alpha1.SitePromoting || o.Status.Standby.ActiveToken == o.Status.Group
 	})
 }
 
 // awaitSwitch prints the progress of a request until done, or until the request is refused.
-func (c *Cluster) awaitSwitch(ctx context.Context, o *v1alpha1.VolumeObject, limit time.Duration, done func(*v1alpha1.VolumeObject) bool) error {
+func awaitSwitch(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject, limit time.Duration, done func(*v1alpha1.VolumeObject) bool) error {
 	shown := ""
-	ended, err := await(ctx, limit, func() (bool, error) {
-		now, err := c.volume(ctx, o.Name)
+	ended, err := admin.Await(ctx, limit, func() (bool, error) {
+		now, err := c.Volume(ctx, o.Name)
 		if err != nil {
 			return false, err
 		}
@@ -170,7 +171,7 @@ func (c *Cluster) awaitSwitch(ctx context.Context, o *v1alpha1.VolumeObject, lim
 			return true, nil
 		case s.Message != "" && s.Message != shown:
 			shown = s.Message
-			c.printLine("%s: %s", claimOrName(o), shown)
+			c.PrintLine("%s: %s", admin.ClaimOrName(o), shown)
 		}
 		return false, nil
 	})

@@ -1,4 +1,4 @@
-package admin
+package snapshots
 
 import (
 	"context"
@@ -36,14 +36,14 @@ func TestShowASnapshotOfADeletedNamespace(t *testing.T) {
 	response := &orphans.Response{Snapshots: []orphans.Snapshot{{Class: "replicated", Group: inventory.Group{
 		Name: "monday", Members: []inventory.Member{{Volume: "data", Number: 5, Bytes: 1 << 29}}}}}}
 	c := tieredCluster(t, &out, nil)
-	c.Namespace, c.objects = "former-shop", respondingClient{c.objects, response}
+	c.Namespace, c.Objects = "former-shop", respondingClient{c.Objects, response}
 
-	require.NoError(t, c.ShowSnapshot(t.Context(), "monday", false))
+	require.NoError(t, ShowSnapshot(t.Context(), c, "monday", false))
 	require.Regexp(t, `class +replicated\nvolume +data@5, 512`, out.String())
-	require.ErrorIs(t, c.ShowSnapshot(t.Context(), "tuesday", false), errNoSnapshot)
+	require.ErrorIs(t, ShowSnapshot(t.Context(), c, "tuesday", false), errNoSnapshot)
 
 	response.Errors = []string{"cannot read the bucket of class archive"}
-	err := c.ShowSnapshot(t.Context(), "tuesday", false)
+	err := ShowSnapshot(t.Context(), c, "tuesday", false)
 	require.ErrorContains(t, err, "class archive")
 	require.NotErrorIs(t, err, errNoSnapshot, "the unavailable bucket may have it")
 }

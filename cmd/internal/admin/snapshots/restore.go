@@ -1,4 +1,4 @@
-package admin
+package snapshots
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -54,15 +55,15 @@ func (s *restoreSource) use(claim v1alpha1.SnapshotClaim) {
 const inheritTimeout = 30 * time.Second
 
 // inherit grants the namespace the snapshots of its predecessors, and waits until the source is listed.
-func (c *Cluster) inherit(ctx context.Context, reference string) error {
+func inherit(ctx context.Context, c *admin.Cluster, reference string) error {
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.Namespace}}
-	if err := c.annotate(ctx, namespace, v1alpha1.AnnotationInheritSnapshots, "true"); err != nil {
+	if err := c.Annotate(ctx, namespace, v1alpha1.AnnotationInheritSnapshots, "true"); err != nil {
 		return fmt.Errorf("--inherit needs an existing namespace, and the permission to annotate it: %w", err)
 	}
-	c.printLine("namespace %s now inherits the snapshots of all namespaces with that name", c.Namespace)
+	c.PrintLine("namespace %s now inherits the snapshots of all namespaces with that name", c.Namespace)
 	from, _ := spec.ParseFrom(reference) // the restore reports an error, and a source that is not listed
-	_, err := await(ctx, inheritTimeout, func() (bool, error) {
-		all, err := c.listSnapshots(ctx, from.Volume)
+	_, err := admin.Await(ctx, inheritTimeout, func() (bool, error) {
+		all, err := listSnapshots(ctx, c, from.Volume)
 		return slices.ContainsFunc(all, func(s foundSnapshot) bool {
 			return s.member.Number != 0 && slices.Contains([]string{"", s.Name, fmt.Sprint(s.member.Number)}, from.Snapshot)
 		}), err
@@ -71,17 +72,17 @@ func (c *Cluster) inherit(ctx context.Context, reference string) error {
 }
 
 // Restore creates a claim that is restored from the bucket when its first pod starts.
-func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
+func Restore(ctx context.Context, c *admin.Cluster, r RestoreRequest) error {
 	if len(validation.IsDNS1123Subdomain(r.To)) > 0 {
 		return fmt.Errorf("invalid --to %q; allowed: the name of a new claim, with lowercase letters, digits, - and .; "+
 			"fix: use, for example, --to data-copy-0", r.To)
 	}
 	if r.Inherit {
-		if err := c.inherit(ctx, r.From); err != nil {
+		if err := inherit(ctx, c, r.From); err != nil {
 			return err
 		}
 	}
-	source, err := c.findRestoreSource(ctx, r.From)
+	source, err := findRestoreSource(ctx, c, r.From)
 	if err != nil {
 		return err
 	}
@@ -105,17 +106,17 @@ func (c *Cluster) Restore(ctx context.Context, r RestoreRequest) error {
 			"the original volume", v1alpha1.FormatSize(size), status.FormatBytes(uint64(source.content)))
 	}
 	// Users whose permissions are limited to a namespace cannot read StorageClasses.
-	if err := c.checkStorageClass(ctx, class); err != nil && !apierrors.IsForbidden(err) {
+	if err := c.CheckStorageClass(ctx, class); err != nil && !apierrors.IsForbidden(err) {
 		return err
 	}
 	if source.storageClass != "" && class != source.storageClass {
-		c.printLine("warning: the restore fails unless StorageClass %s has the same bucket, mode and fs as %s", class, source.storageClass)
+		c.PrintLine("warning: the restore fails unless StorageClass %s has the same bucket, mode and fs as %s", class, source.storageClass)
 	}
-	return c.createRestoredClaim(ctx, r.To, class, size, source)
+	return createRestoredClaim(ctx, c, r.To, class, size, source)
 }
 
-func (c *Cluster) createRestoredClaim(ctx context.Context, name, class string, size int64, source restoreSource) error {
-	err := c.objects.Create(ctx, &corev1.PersistentVolumeClaim{
+func createRestoredClaim(ctx context.Context, c *admin.Cluster, name, class string, size int64, source restoreSource) error {
+	err := c.Objects.Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name,
 			Annotations: map[string]string{spec.Domain + "/" + spec.AttrFrom: source.from}},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, AccessModes: source.accessModes, VolumeMode: source.volumeMode,
@@ -125,30 +126,30 @@ func (c *Cluster) createRestoredClaim(ctx context.Context, name, class string, s
 	} else if err != nil {
 		return fmt.Errorf("create claim %s: %w", name, err)
 	}
-	c.printLine("claim %s/%s was created (%s, StorageClass %s); %s is restored when the first pod mounts the claim",
+	c.PrintLine("claim %s/%s was created (%s, StorageClass %s); %s is restored when the first pod mounts the claim",
 		c.Namespace, name, v1alpha1.FormatSize(size), class, source.from)
 	if size < source.size {
-		c.printLine("warning: the source now has size %s; the restore fails if it was larger than %s at the time of "+
+		c.PrintLine("warning: the source now has size %s; the restore fails if it was larger than %s at the time of "+
 			"the snapshot", v1alpha1.FormatSize(source.size), v1alpha1.FormatSize(size))
 	}
 	return nil
 }
 
-func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (restoreSource, error) {
+func findRestoreSource(ctx context.Context, c *admin.Cluster, reference string) (restoreSource, error) {
 	s := restoreSource{from: reference, accessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}}
 	from, err := spec.ParseFrom(reference)
 	if err != nil || from.Volume == "" {
 		return s, fmt.Errorf("%q %w; allowed: VOLUME, VOLUME@NAME, VOLUME@N or VOLUME@TIME; fix: use, for example, "+
 			"data-db-0@monday", reference, cmp.Or(err, errors.New("has no volume name")))
 	}
-	o, err := c.volumeOrClaim(ctx, from.Volume)
+	o, err := c.VolumeOrClaim(ctx, from.Volume)
 	if client.IgnoreNotFound(err) != nil {
 		return s, err
 	}
 	exists := err == nil
 	if s.size, s.volumeMode = o.Spec.Size, pvc.ModeOf(o); o.Spec.Claim != "" {
 		var claim corev1.PersistentVolumeClaim
-		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
+		if err := c.Objects.Get(ctx, client.ObjectKey{Namespace: c.Namespace, Name: o.Spec.Claim}, &claim); err == nil {
 			if s.storageClass = pvc.Class(&claim); !pvc.ReadOnly(&claim.Spec) {
 				s.accessModes = claim.Spec.AccessModes
 			}
@@ -164,18 +165,18 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		s.from = strings.Replace(reference, from.Volume, o.ID(), 1)
 	}
 	if from.Snapshot == "" {
-		if all, err := c.listSnapshots(ctx, from.Volume); err == nil && !exists {
+		if all, err := listSnapshots(ctx, c, from.Volume); err == nil && !exists {
 			for _, found := range all { // the newest one that describes the claim counts
 				s.use(found.member.Claim)
 			}
 		}
 		return s, nil
 	}
-	found, err := c.findSnapshot(ctx, reference)
+	found, err := findSnapshot(ctx, c, reference)
 	if errors.Is(err, errNoSnapshot) && !exists {
 		// A recreated namespace has no Snapshot objects until its first pod starts.
-		if all, err := c.listSnapshots(ctx, ""); err == nil && len(all) == 0 {
-			c.printLine("warning: namespace %s has no Snapshot objects, so %s was not checked; a snapshot of an earlier "+
+		if all, err := listSnapshots(ctx, c, ""); err == nil && len(all) == 0 {
+			c.PrintLine("warning: namespace %s has no Snapshot objects, so %s was not checked; a snapshot of an earlier "+
 				"namespace needs --inherit", c.Namespace, reference)
 			return s, nil
 		}
@@ -192,8 +193,8 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 		return s, fmt.Errorf("snapshot %s is empty, because claim %s had never been mounted; fix: create an ordinary claim",
 			found.Name, found.Spec.Claim)
 	}
-	if text := c.scrubResults(ctx).warning(found.member); text != "" {
-		c.printLine("warning: %s", text)
+	if text := c.ScrubResults(ctx).Warning(found.member); text != "" {
+		c.PrintLine("warning: %s", text)
 	}
 	if !exists || found.member.ID != o.ID() || s.storageClass == "" {
 		s.use(found.member.Claim)
@@ -205,16 +206,16 @@ func (c *Cluster) findRestoreSource(ctx context.Context, reference string) (rest
 
 // checkNoPendingRestore returns an error if a claim names a snapshot in its annotation, and has not been
 // restored from it yet. The controller would refuse the deletion too, but only in an event.
-func (c *Cluster) checkNoPendingRestore(ctx context.Context, snapshot string) error {
+func checkNoPendingRestore(ctx context.Context, c *admin.Cluster, snapshot string) error {
 	var claims corev1.PersistentVolumeClaimList
-	if err := c.objects.List(ctx, &claims, client.InNamespace(c.Namespace)); err != nil && !apierrors.IsForbidden(err) {
+	if err := c.Objects.List(ctx, &claims, client.InNamespace(c.Namespace)); err != nil && !apierrors.IsForbidden(err) {
 		return err
 	}
 	for _, claim := range claims.Items {
 		if !strings.HasSuffix(claim.Annotations[spec.Domain+"/"+spec.AttrFrom], "@"+snapshot) {
 			continue
 		}
-		o, err := c.volumeOrClaim(ctx, claim.Name)
+		o, err := c.VolumeOrClaim(ctx, claim.Name)
 		if claim.Spec.VolumeName == "" || err == nil && o.Status.Phase == v1alpha1.VolumePending {
 			return fmt.Errorf("%s was not deleted, because claim %s has yet to be restored from it; fix: start a pod on "+
 				"the claim, or delete the claim", snapshot, claim.Name)

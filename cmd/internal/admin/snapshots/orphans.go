@@ -1,4 +1,4 @@
-package admin
+package snapshots
 
 import (
 	"cmp"
@@ -10,12 +10,12 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/orphans"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
@@ -25,23 +25,18 @@ const (
 	orphansPerRequest = 20 // deletions, so that the command shows its progress
 )
 
-// namespaceIsDeleted reports whether the API server confirms that c.Namespace does not exist.
-func (c *Cluster) namespaceIsDeleted(ctx context.Context) bool {
-	return c.Namespace != "" && apierrors.IsNotFound(c.objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &corev1.Namespace{}))
-}
-
 // requestOrphans submits a request to the controller, and waits for the response.
-func (c *Cluster) requestOrphans(ctx context.Context, r orphans.Request) (response *orphans.Response, err error) {
+func requestOrphans(ctx context.Context, c *admin.Cluster, r orphans.Request) (response *orphans.Response, err error) {
 	m, limit := r.ConfigMap(), orphanListTimeout
 	if len(r.Delete) > 0 {
 		limit = orphans.Lifetime
 	}
-	if err := c.objects.Create(ctx, m); err != nil {
+	if err := c.Objects.Create(ctx, m); err != nil {
 		return nil, fmt.Errorf("namespace %s does not exist, and its snapshots are available only to an administrator: %w", r.Namespace, err)
 	}
-	defer func() { _ = c.objects.Delete(context.WithoutCancel(ctx), m) }() // otherwise the controller deletes it
-	responded, err := await(ctx, limit, func() (_ bool, err error) {
-		if err = c.objects.Get(ctx, client.ObjectKeyFromObject(m), m); err == nil {
+	defer func() { _ = c.Objects.Delete(context.WithoutCancel(ctx), m) }() // otherwise the controller deletes it
+	responded, err := admin.Await(ctx, limit, func() (_ bool, err error) {
+		if err = c.Objects.Get(ctx, client.ObjectKeyFromObject(m), m); err == nil {
 			response, err = orphans.ResponseOf(m)
 		}
 		return response != nil, err
@@ -69,11 +64,11 @@ func omissionsOf(namespace string, r *orphans.Response) error {
 }
 
 // OrphanedSnapshots is like Snapshots for all deleted namespaces that have left a key or a tombstone.
-func (c *Cluster) OrphanedSnapshots(ctx context.Context, volumeName string, asJSON bool) error {
+func OrphanedSnapshots(ctx context.Context, c *admin.Cluster, volumeName string, asJSON bool) error {
 	var names []string
 	for _, kind := range []string{"SecretList", "ConfigMapList"} {
 		list := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: kind}}
-		if err := c.objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelKeyNamespace}); err != nil {
+		if err := c.Objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelKeyNamespace}); err != nil {
 			return fmt.Errorf("find deleted namespaces: %w", err)
 		}
 		for _, o := range list.Items {
@@ -81,22 +76,22 @@ func (c *Cluster) OrphanedSnapshots(ctx context.Context, volumeName string, asJS
 		}
 	}
 	var existing corev1.NamespaceList
-	if err := c.objects.List(ctx, &existing); err != nil {
+	if err := c.Objects.List(ctx, &existing); err != nil {
 		return fmt.Errorf("find deleted namespaces: %w", err)
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
 		return slices.ContainsFunc(existing.Items, func(n corev1.Namespace) bool { return n.Name == name })
 	})
-	return c.listOrphans(ctx, names, volumeName, asJSON)
+	return listOrphans(ctx, c, names, volumeName, asJSON)
 }
 
 // listOrphans prints the snapshots of deleted namespaces. It prints those that it has found even if it
 // returns an error.
-func (c *Cluster) listOrphans(ctx context.Context, namespaces []string, volumeName string, asJSON bool) (incomplete error) {
+func listOrphans(ctx context.Context, c *admin.Cluster, namespaces []string, volumeName string, asJSON bool) (incomplete error) {
 	all := []foundSnapshot{}
 	for _, namespace := range namespaces {
-		r, err := c.requestOrphans(ctx, orphans.Request{Namespace: namespace})
+		r, err := requestOrphans(ctx, c, orphans.Request{Namespace: namespace})
 		if err != nil {
 			return err
 		}
@@ -110,14 +105,14 @@ func (c *Cluster) listOrphans(ctx context.Context, namespaces []string, volumeNa
 	}
 	switch {
 	case asJSON:
-		return errors.Join(c.printJSON(map[string]any{"snapshots": all}), incomplete)
+		return errors.Join(c.PrintJSON(map[string]any{"snapshots": all}), incomplete)
 	case len(all) > 0:
-		return errors.Join(c.printSnapshots(all), incomplete)
+		return errors.Join(printSnapshots(c, all), incomplete)
 	case incomplete == nil && len(namespaces) == 1:
-		c.printLine("Namespace %s does not exist, and the buckets have no matching snapshots of it.", namespaces[0])
+		c.PrintLine("Namespace %s does not exist, and the buckets have no matching snapshots of it.", namespaces[0])
 	case incomplete == nil:
-		c.printLine("There are no snapshots of deleted namespaces.")
-		c.printLine("To list those of a lost cluster, name one of its namespaces: kubectl remora snapshot list -n NAMESPACE")
+		c.PrintLine("There are no snapshots of deleted namespaces.")
+		c.PrintLine("To list those of a lost cluster, name one of its namespaces: kubectl remora snapshot list -n NAMESPACE")
 	}
 	return incomplete
 }
@@ -142,7 +137,7 @@ func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
 }
 
 // noOrphan returns the error for a reference that is not the name of a snapshot of the deleted namespace.
-func (c *Cluster) noOrphan(reference string) error {
+func noOrphan(c *admin.Cluster, reference string) error {
 	hint := "choose a NAME from kubectl remora snapshot list -n " + c.Namespace
 	if strings.Contains(reference, "@") {
 		return fmt.Errorf("namespace %s does not exist, so %s cannot be resolved; fix: %s", c.Namespace, reference, hint)
@@ -151,8 +146,8 @@ func (c *Cluster) noOrphan(reference string) error {
 }
 
 // findOrphan returns one snapshot of a deleted namespace.
-func (c *Cluster) findOrphan(ctx context.Context, name string) (foundSnapshot, error) {
-	r, err := c.requestOrphans(ctx, orphans.Request{Namespace: c.Namespace})
+func findOrphan(ctx context.Context, c *admin.Cluster, name string) (foundSnapshot, error) {
+	r, err := requestOrphans(ctx, c, orphans.Request{Namespace: c.Namespace})
 	if err != nil {
 		return foundSnapshot{}, err
 	}
@@ -161,40 +156,40 @@ func (c *Cluster) findOrphan(ctx context.Context, name string) (foundSnapshot, e
 			return foundSnapshot{Snapshot: orphanedSnapshot(c.Namespace, s)}, nil
 		}
 	}
-	return foundSnapshot{}, cmp.Or(omissionsOf(c.Namespace, r), c.noOrphan(name))
+	return foundSnapshot{}, cmp.Or(omissionsOf(c.Namespace, r), noOrphan(c, name))
 }
 
 // deleteOrphan deletes one snapshot of a deleted namespace.
-func (c *Cluster) deleteOrphan(ctx context.Context, name string) error {
+func deleteOrphan(ctx context.Context, c *admin.Cluster, name string) error {
 	if strings.Contains(name, "@") {
-		return c.noOrphan(name)
+		return noOrphan(c, name)
 	}
-	r, err := c.requestOrphans(ctx, orphans.Request{Namespace: c.Namespace, Delete: []string{name}})
+	r, err := requestOrphans(ctx, c, orphans.Request{Namespace: c.Namespace, Delete: []string{name}})
 	if err != nil {
 		return err
 	} else if len(r.Deleted)+len(r.Errors) == 0 {
-		return c.noOrphan(name)
+		return noOrphan(c, name)
 	} else if len(r.Deleted) > 0 {
-		c.printLine("%s is deleted", name)
+		c.PrintLine("%s is deleted", name)
 	}
 	return errorsOf(c.Namespace, r)
 }
 
 // DeleteOrphanedSnapshots deletes all snapshots of a deleted namespace, except those that are still needed.
-func (c *Cluster) DeleteOrphanedSnapshots(ctx context.Context) error {
-	if !c.namespaceIsDeleted(ctx) {
+func DeleteOrphanedSnapshots(ctx context.Context, c *admin.Cluster) error {
+	if !c.NamespaceIsDeleted(ctx) {
 		return fmt.Errorf("--all is allowed only for a deleted namespace, and %s exists or cannot be looked up; "+
 			"fix: delete its snapshots by name", c.Namespace)
 	}
 	request, tried, deleted := orphans.Request{Namespace: c.Namespace}, map[string]bool{}, 0
 	var failures orphans.Response
 	for {
-		r, err := c.requestOrphans(ctx, request)
+		r, err := requestOrphans(ctx, c, request)
 		if err != nil {
 			return err
 		}
 		for _, name := range r.Deleted {
-			c.printLine("%s is deleted", name)
+			c.PrintLine("%s is deleted", name)
 		}
 		deleted, failures.Errors, request.Delete = deleted+len(r.Deleted), append(failures.Errors, r.Errors...), nil
 		for _, s := range r.Snapshots {
@@ -203,7 +198,7 @@ func (c *Cluster) DeleteOrphanedSnapshots(ctx context.Context) error {
 			}
 		}
 		if len(request.Delete) == 0 {
-			c.printLine("snapshots of namespace %s: %d deleted, %d remaining", c.Namespace, deleted, len(r.Snapshots)+r.More)
+			c.PrintLine("snapshots of namespace %s: %d deleted, %d remaining", c.Namespace, deleted, len(r.Snapshots)+r.More)
 			slices.Sort(failures.Errors)
 			failures.Errors = slices.Compact(failures.Errors)
 			return errorsOf(c.Namespace, &failures)

@@ -1,4 +1,4 @@
-package admin
+package replicas
 
 import (
 	"testing"
@@ -8,7 +8,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/volume/volumetest"
 )
 
 func TestADrainNeedsANodeAndAController(t *testing.T) {
@@ -17,13 +16,4 @@ func TestADrainNeedsANodeAndAController(t *testing.T) {
 	require.ErrorContains(t, drainable(s, "n1"), "waits for a controller")
 	other.Spec.Unschedulable = true
 	require.ErrorContains(t, drainable(s, "n1"), "uncordon")
-}
-
-func TestStatusPrefersNodeReports(t *testing.T) {
-	o := volumetest.Ready("db-0", "n1", "n2", "n3")
-	o.Status.Copies = "3/3"
-	v := statusOf(o, &rules.State{})
-	require.Equal(t, "0/3", v.Copies)
-	require.Contains(t, v.Problems[0], "writes are blocked")
-	require.Empty(t, v.Pod, "it is gone")
 }

@@ -1,4 +1,4 @@
-package admin
+package replicas
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -29,22 +30,22 @@ func knownNode(s *rules.State, node string) error {
 
 // DrainCheck reports whether a node can be drained without any volume losing quorum. It returns an
 // error if not.
-func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
-	s, err := c.state(ctx)
+func DrainCheck(ctx context.Context, c *admin.Cluster, node string) error {
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
 	if err := knownNode(s, node); err != nil {
 		return err
 	}
-	c.warnSingleReplicas(s, node)
+	warnSingleReplicas(c, s, node)
 	if s.Nodes[node].Removing() {
-		return c.removalCheck(s, node)
+		return removalCheck(c, s, node)
 	}
 	blocking := s.Blocking(node)
 	for _, o := range blocking {
 		var others []string
-		for _, r := range statusOf(o, s).Replicas {
+		for _, r := range admin.StatusOf(o, s).Replicas {
 			if s.Drained(r.Node) {
 				r.State = "drained (kubectl uncordon " + r.Node + ", or kubectl remora evacuate " + r.Node + ")"
 			} else if r.Full {
@@ -56,7 +57,7 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 				others = append(others, r.Node+" is "+r.State)
 			}
 		}
-		c.printLine("%s/%s would lose quorum: %s", o.Namespace, o.Name, strings.Join(others, "; "))
+		c.PrintLine("%s/%s would lose quorum: %s", o.Namespace, o.Name, strings.Join(others, "; "))
 	}
 	if len(blocking) > 0 {
 		return fmt.Errorf("a drain of %s is blocked until these volumes can keep quorum without it", node)
@@ -64,22 +65,22 @@ func (c *Cluster) DrainCheck(ctx context.Context, node string) error {
 	if err := drainable(s, node); err != nil {
 		return err
 	}
-	c.printLine("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
-	c.printLine("the PodDisruptionBudgets of applications were not checked")
+	c.PrintLine("%s can be drained: every volume with multiple replicas keeps a quorum in sync", node)
+	c.PrintLine("the PodDisruptionBudgets of applications were not checked")
 	return nil
 }
 
 // removalCheck lists the replicas that an autoscaler's removal of a node waits for.
-func (c *Cluster) removalCheck(s *rules.State, node string) (err error) {
+func removalCheck(c *admin.Cluster, s *rules.State, node string) (err error) {
 	for _, o := range s.Volumes {
 		if volume.HasMember(new(o.Volume()), node) {
 			state := cmp.Or(apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionCopies), &metav1.Condition{})
-			c.printLine("%s/%s: %s", o.Namespace, o.Name, cmp.Or(state.Message, "has a replica on this node"))
+			c.PrintLine("%s/%s: %s", o.Namespace, o.Name, cmp.Or(state.Message, "has a replica on this node"))
 			err = fmt.Errorf("the removal of %s waits until these replicas have moved; add a node if none can take them", node)
 		}
 	}
 	if err == nil {
-		c.printLine("%s has no replicas left", node)
+		c.PrintLine("%s has no replicas left", node)
 	}
 	return err
 }
@@ -92,64 +93,52 @@ func drainable(s *rules.State, node string) error {
 	if !slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), takesPods) {
 		return fmt.Errorf("no other node can run the pods of %s, including Remora's own; uncordon or add a node", node)
 	}
-	if !slices.ContainsFunc(s.OwnPods, readyController) {
+	if !slices.ContainsFunc(s.OwnPods, admin.ReadyController) {
 		return fmt.Errorf("a drain of %s waits for a controller, and none is ready: see kubectl remora doctor", node)
 	}
 	return nil
 }
 
-func readyController(pod *corev1.Pod) bool {
-	return pod.Labels["app.kubernetes.io/name"] == "remora-controller" && rules.Ready(pod)
-}
-
-func (c *Cluster) warnSingleReplicas(s *rules.State, node string) {
+func warnSingleReplicas(c *admin.Cluster, s *rules.State, node string) {
 	for _, o := range s.Volumes {
 		if v := o.Volume(); v.Voters() == 1 && volume.Bound(&v) == node {
-			c.printLine("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
-				o.Namespace, o.Name, growCommand(o))
+			c.PrintLine("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
+				o.Namespace, o.Name, admin.GrowCommand(o))
 		}
 	}
 }
 
-// growCommand returns the instruction for giving a single-replica volume three replicas.
-func growCommand(o *v1alpha1.VolumeObject) string {
-	if rules.EngineLocal(o) {
-		return "copy its files to a volume of the class replicated (engine local supports only one replica)"
-	}
-	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
-}
-
 // Evacuate taints a node so that the controller moves its replicas elsewhere, and waits up to wait
 // for that to finish. If cancel is set, it removes the taint instead.
-func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait time.Duration) error {
-	s, err := c.state(ctx)
+func Evacuate(ctx context.Context, c *admin.Cluster, node string, cancel bool, wait time.Duration) error {
+	s, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
 	if err := knownNode(s, node); err != nil {
 		return err
 	}
-	if err := c.taint(ctx, node, !cancel); err != nil {
+	if err := taint(ctx, c, node, !cancel); err != nil {
 		return err
 	}
 	if cancel {
-		c.printLine("%s accepts pods and replicas again", node)
+		c.PrintLine("%s accepts pods and replicas again", node)
 		return nil
 	}
-	c.printLine("%s has the taint %s: it gets no new pods, and its replicas move to other nodes. The replica on a "+
+	c.PrintLine("%s has the taint %s: it gets no new pods, and its replicas move to other nodes. The replica on a "+
 		"pod's own node moves only with the pod: kubectl drain %[1]s --ignore-daemonsets --delete-emptydir-data",
 		node, v1alpha1.TaintEvacuate)
-	c.warnSingleReplicas(s, node)
+	warnSingleReplicas(c, s, node)
 	var left v1alpha1.VolumeObjectList
-	empty, err := await(ctx, wait, func() (bool, error) {
-		err := c.objects.List(ctx, &left, client.HasLabels{volume.NodeLabel(node)})
+	empty, err := admin.Await(ctx, wait, func() (bool, error) {
+		err := c.Objects.List(ctx, &left, client.HasLabels{volume.NodeLabel(node)})
 		left.Items = slices.DeleteFunc(left.Items, func(o v1alpha1.VolumeObject) bool {
 			return !volume.HasMember(new(o.Volume()), node)
 		})
 		return err == nil && len(left.Items) == 0, err
 	})
 	if empty {
-		c.printLine("no volume needs %s any more", node)
+		c.PrintLine("no volume needs %s any more", node)
 	} else if err == nil && wait > 0 {
 		err = fmt.Errorf("replicas still on %s after %v: %d; kubectl remora status -A shows the reason once a "+
 			"replica has been waiting for 15 s",
@@ -158,10 +147,10 @@ func (c *Cluster) Evacuate(ctx context.Context, node string, cancel bool, wait t
 	return err
 }
 
-func (c *Cluster) taint(ctx context.Context, node string, evacuate bool) error {
+func taint(ctx context.Context, c *admin.Cluster, node string, evacuate bool) error {
 	return retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		var n corev1.Node
-		if err := c.objects.Get(ctx, client.ObjectKey{Name: node}, &n); err != nil {
+		if err := c.Objects.Get(ctx, client.ObjectKey{Name: node}, &n); err != nil {
 			return err
 		}
 		patch := client.MergeFromWithOptions(n.DeepCopy(), client.MergeFromWithOptimisticLock{})
@@ -169,6 +158,6 @@ func (c *Cluster) taint(ctx context.Context, node string, evacuate bool) error {
 		if evacuate {
 			n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: v1alpha1.TaintEvacuate, Effect: corev1.TaintEffectNoSchedule})
 		}
-		return c.objects.Patch(ctx, &n, patch)
+		return c.Objects.Patch(ctx, &n, patch)
 	})
 }

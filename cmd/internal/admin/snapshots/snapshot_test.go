@@ -1,11 +1,9 @@
-package admin
+package snapshots
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -17,13 +15,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/cmd/internal/admin/admintest"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
 // snapshotCluster has the claim "a" with the Volume pvc-a. Snapshot "earlier" belongs to a deleted
 // claim of the same name, and "both" includes a second volume.
-func snapshotCluster(t *testing.T, out io.Writer) *Cluster {
+func snapshotCluster(t *testing.T, out io.Writer) *admin.Cluster {
 	c, class := tieredCluster(t, out, nil), "fast"
 	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pvc-a", UID: "id",
 		Labels: map[string]string{pvc.LabelUID: "a"}}}
@@ -41,7 +41,7 @@ func snapshotCluster(t *testing.T, out io.Writer) *Cluster {
 			Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Volumes: members}})
 	}
 	for _, o := range objects {
-		require.NoError(t, c.objects.Create(t.Context(), o))
+		require.NoError(t, c.Objects.Create(t.Context(), o))
 	}
 	return c
 }
@@ -49,14 +49,14 @@ func snapshotCluster(t *testing.T, out io.Writer) *Cluster {
 func TestSnapshotCreateListShow(t *testing.T) {
 	var out strings.Builder
 	c := snapshotCluster(t, &out)
-	require.NoError(t, c.Snapshots(t.Context(), "b", true))
+	require.NoError(t, Snapshots(t.Context(), c, "b", true))
 	require.Contains(t, out.String(), `"name": "both"`)
 	require.NotContains(t, out.String(), "single")
-	require.NoError(t, c.ShowSnapshot(t.Context(), "pvc-a@2", false))
+	require.NoError(t, ShowSnapshot(t.Context(), c, "pvc-a@2", false))
 	require.Regexp(t, `volume +a@2, 512`, out.String())
-	require.ErrorContains(t, c.SnapshotVolume(t.Context(), "monday", "", false, 0), "select pods with -l")
-	require.NoError(t, c.SnapshotVolume(t.Context(), "pvc-a", "", false, 0))
-	require.NoError(t, c.Snapshots(t.Context(), "a", false))
+	require.ErrorContains(t, SnapshotVolume(t.Context(), c, "monday", "", false, 0), "select pods with -l")
+	require.NoError(t, SnapshotVolume(t.Context(), c, "pvc-a", "", false, 0))
+	require.NoError(t, Snapshots(t.Context(), c, "a", false))
 	require.Regexp(t, `pvc-a-\d{8}-\d{6} .* Pending`, out.String())
 }
 
@@ -64,12 +64,12 @@ func TestSnapshotDeleteSparesOtherVolumes(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // ends the wait for the controller; the fake client ignores cancellation
-	require.ErrorContains(t, c.DeleteSnapshot(ctx, "a@both"), "only be deleted as a whole")
-	require.ErrorContains(t, c.DeleteSnapshot(ctx, "@earlier"), "invalid snapshot")
-	require.ErrorIs(t, c.DeleteSnapshot(ctx, "a@1"), errAmbiguousSnapshot)
-	require.ErrorIs(t, c.DeleteSnapshot(ctx, "pvc-a@earlier"), errNoSnapshot)
-	require.ErrorIs(t, c.DeleteSnapshot(ctx, "pvc-a@1"), context.Canceled)
-	all, err := c.listSnapshots(t.Context(), "")
+	require.ErrorContains(t, DeleteSnapshot(ctx, c, "a@both"), "only be deleted as a whole")
+	require.ErrorContains(t, DeleteSnapshot(ctx, c, "@earlier"), "invalid snapshot")
+	require.ErrorIs(t, DeleteSnapshot(ctx, c, "a@1"), errAmbiguousSnapshot)
+	require.ErrorIs(t, DeleteSnapshot(ctx, c, "pvc-a@earlier"), errNoSnapshot)
+	require.ErrorIs(t, DeleteSnapshot(ctx, c, "pvc-a@1"), context.Canceled)
+	all, err := listSnapshots(t.Context(), c, "")
 	require.NoError(t, err)
 	for _, s := range all {
 		require.Equal(t, s.Name == "single", s.Annotations[v1alpha1.AnnotationDeleteData] == "true", s.Name)
@@ -87,16 +87,16 @@ func TestSnapshotRestore(t *testing.T) {
 		"less than the snapshot":         {From: "a@2", To: "x", Size: "100Mi"},
 		"invalid --storage-class":        {From: "a@2", To: "x", StorageClass: "nfs"},
 	} {
-		require.ErrorContains(t, c.Restore(t.Context(), r), want)
+		require.ErrorContains(t, Restore(t.Context(), c, r), want)
 	}
 	for want, r := range map[string]RestoreRequest{
 		"a@both 1Gi fast":    {From: "a@2", To: "x"},
 		"id@latest 1Gi fast": {From: "pvc-a@latest", To: "y"},
 		"b@both 2Gi fast":    {From: "b@1", To: "z", Size: "2Gi", StorageClass: "fast"},
 	} {
-		require.NoError(t, c.Restore(t.Context(), r))
+		require.NoError(t, Restore(t.Context(), c, r))
 		var claim corev1.PersistentVolumeClaim
-		require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: r.To}, &claim))
+		require.NoError(t, c.Objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: r.To}, &claim))
 		require.Equal(t, want, fmt.Sprintf("%s %s %s", claim.Annotations["remora.dev/from"],
 			claim.Spec.Resources.Requests.Storage(), pvc.ClassOf(&claim.Spec)))
 	}
@@ -106,17 +106,17 @@ func TestSnapshotRestore(t *testing.T) {
 func TestRestoreOfLatestNamesTheVolume(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
 	from := func(reference, to string) string {
-		require.NoError(t, c.Restore(t.Context(), RestoreRequest{From: reference, To: to}))
+		require.NoError(t, Restore(t.Context(), c, RestoreRequest{From: reference, To: to}))
 		var claim corev1.PersistentVolumeClaim
-		require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: to}, &claim))
+		require.NoError(t, c.Objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: to}, &claim))
 		return claim.Annotations["remora.dev/from"]
 	}
 	require.Equal(t, "a@latest", from("a@latest", "w"), "the snapshots may be those of a predecessor")
 
-	o, err := c.volumeOrClaim(t.Context(), "a")
+	o, err := c.VolumeOrClaim(t.Context(), "a")
 	require.NoError(t, err)
 	o.Status.Backup.RecoveryPoint = metav1.Now()
-	require.NoError(t, c.objects.Update(t.Context(), o))
+	require.NoError(t, c.Objects.Update(t.Context(), o))
 	require.Equal(t, "id@latest", from("a@latest", "x"))
 	require.Equal(t, "id", from("a", "y"))
 	require.Equal(t, "a@2027-01-01T00:00:00Z", from("a@2027-01-01T00:00:00Z", "z"))
@@ -133,42 +133,26 @@ func TestRestoreOfClaimSnapshots(t *testing.T) {
 	}
 	for _, o := range []client.Object{&snapv1.VolumeSnapshot{ObjectMeta: named("monday")}, stored("unmounted"),
 		stored("snapcontent-uid", v1alpha1.SnapshotVolume{Name: "a", ID: "id", Number: 3})} {
-		require.NoError(t, c.objects.Create(t.Context(), o))
+		require.NoError(t, c.Objects.Create(t.Context(), o))
 	}
 	var claim corev1.PersistentVolumeClaim
-	require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "a"}, &claim))
+	require.NoError(t, c.Objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "a"}, &claim))
 	claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadOnlyMany}
-	require.NoError(t, c.objects.Update(t.Context(), &claim))
+	require.NoError(t, c.Objects.Update(t.Context(), &claim))
 
-	require.ErrorContains(t, c.Restore(t.Context(), RestoreRequest{From: "a@unmounted", To: "x"}), "is empty")
-	require.NoError(t, c.Restore(t.Context(), RestoreRequest{From: "a@monday", To: "x"}))
-	require.NoError(t, c.objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "x"}, &claim))
+	require.ErrorContains(t, Restore(t.Context(), c, RestoreRequest{From: "a@unmounted", To: "x"}), "is empty")
+	require.NoError(t, Restore(t.Context(), c, RestoreRequest{From: "a@monday", To: "x"}))
+	require.NoError(t, c.Objects.Get(t.Context(), client.ObjectKey{Namespace: "shop", Name: "x"}, &claim))
 	require.Equal(t, "a@snapcontent-uid", claim.Annotations["remora.dev/from"])
 	require.False(t, pvc.ReadOnly(&claim.Spec))
-	require.ErrorContains(t, c.DeleteSnapshot(t.Context(), "a@monday"), "claim x has yet to be restored")
-}
-
-// diffResponse returns one change whose path is the query. The snapshot "cut" truncates the
-// response, and "bad" fails.
-func diffResponse(q *http.Request) string {
-	var b strings.Builder
-	_ = browse.WriteChanges(&b, func(report func(browse.Change) error) error {
-		if q.FormValue("to") == "bad" {
-			return errors.New("bucket unavailable")
-		}
-		return report(browse.Change{Kind: browse.Added, Path: "\xff" + q.URL.RawQuery})
-	})
-	if first, _, _ := strings.Cut(b.String(), "\n"); q.FormValue("to") == "cut" {
-		return first
-	}
-	return b.String()
+	require.ErrorContains(t, DeleteSnapshot(t.Context(), c, "a@monday"), "claim x has yet to be restored")
 }
 
 func TestSnapshotDiffReachesThePod(t *testing.T) {
 	c := tieredCluster(t, io.Discard, nil)
 	var got browse.Change
 	diff := func(volume, newer string) error {
-		return c.DiffSnapshots(t.Context(), volume, "1", newer, func(c browse.Change) error { got = c; return nil })
+		return DiffSnapshots(t.Context(), c, volume, "1", newer, func(c browse.Change) error { got = c; return nil })
 	}
 	require.NoError(t, diff("claim", "2"))
 	require.Equal(t, browse.Change{Kind: browse.Added, Path: "\xfffrom=1&to=2&volume=data-db"}, got)
@@ -176,4 +160,20 @@ func TestSnapshotDiffReachesThePod(t *testing.T) {
 	require.EqualError(t, diff("claim", "bad"), "bucket unavailable")
 	require.ErrorContains(t, diff("data-gone", "2"), "no running pod")
 	require.ErrorContains(t, diff("data-old", "2"), "sidecar is older")
+}
+
+func TestASnapshotsMessageForgesNoLine(t *testing.T) {
+	var out strings.Builder
+	snapshot := &v1alpha1.Snapshot{Status: v1alpha1.SnapshotStatus{Message: "\x1b[2J\u202e\nFORGED"}}
+	c := &admin.Cluster{Out: &out}
+	require.NoError(t, printSnapshots(c, []foundSnapshot{{Snapshot: snapshot}}))
+	require.Contains(t, out.String(), `\u001b[2J\u202e FORGED`)
+}
+
+func tieredCluster(t *testing.T, out io.Writer, disconnected chan<- bool) *admin.Cluster {
+	cfg, objects := admintest.Cluster(t, disconnected)
+	c, err := admin.Connect(cfg, "shop", out)
+	require.NoError(t, err)
+	c.Objects = objects
+	return c
 }

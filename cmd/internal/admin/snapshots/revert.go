@@ -1,7 +1,6 @@
-package admin
+package snapshots
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )
@@ -30,14 +30,14 @@ type RevertRequest struct {
 }
 
 // Revert annotates the first volume of a request, and follows the revert.
-func (c *Cluster) Revert(ctx context.Context, r RevertRequest) error {
-	target, names, err := c.revertTarget(ctx, r)
+func Revert(ctx context.Context, c *admin.Cluster, r RevertRequest) error {
+	target, names, err := revertTarget(ctx, c, r)
 	if err != nil {
 		return err
 	}
 	var all []*v1alpha1.VolumeObject
 	for _, name := range names {
-		o, err := c.volumeOrClaim(ctx, name)
+		o, err := c.VolumeOrClaim(ctx, name)
 		if err != nil {
 			return fmt.Errorf("%w; only an existing volume can be reverted; fix: use kubectl remora restore", err)
 		}
@@ -51,33 +51,33 @@ func (c *Cluster) Revert(ctx context.Context, r RevertRequest) error {
 	leader, request := all[0], volume.RevertRequest{Target: target, Number: all[0].Reverts() + 1}
 	if s := &leader.Status.Revert; s.Active() && s.Volumes[0].ID == leader.ID() && strings.HasPrefix(s.Request, target+"/") &&
 		len(s.Volumes) == len(all) {
-		return c.followRevert(ctx, leader, s.Request, r)
+		return followRevert(ctx, c, leader, s.Request, r)
 	} else if err := volume.ActivityOf(leader).Admit(volume.ToRevert).Err(); err != nil && s.Phase != v1alpha1.RevertWriting {
 		return err
 	}
 	var with []string
 	for _, o := range all[1:] {
-		with = append(with, claimOrName(o))
+		with = append(with, admin.ClaimOrName(o))
 	}
-	if err := c.setRevert(ctx, leader, request.String(), strings.Join(with, ",")); err != nil {
+	if err := setRevert(ctx, c, leader, request.String(), strings.Join(with, ",")); err != nil {
 		return err
 	}
 	if r.Wait <= 0 {
-		c.printLine("requested the revert; to follow it: kubectl -n %s get volume.remora.dev %s -o yaml", c.Namespace, leader.Name)
+		c.PrintLine("requested the revert; to follow it: kubectl -n %s get volume.remora.dev %s -o yaml", c.Namespace, leader.Name)
 		return nil
 	}
-	return c.followRevert(ctx, leader, request.String(), r)
+	return followRevert(ctx, c, leader, request.String(), r)
 }
 
 // revertTarget returns the snapshot's name or the time, and the names of the volumes.
-func (c *Cluster) revertTarget(ctx context.Context, r RevertRequest) (target string, names []string, _ error) {
+func revertTarget(ctx context.Context, c *admin.Cluster, r RevertRequest) (target string, names []string, _ error) {
 	if !r.At.IsZero() {
 		return r.At.UTC().Format(time.RFC3339Nano), r.Targets, nil
 	}
-	s, err := c.findSnapshot(ctx, r.Targets[0])
+	s, err := findSnapshot(ctx, c, r.Targets[0])
 	name, which, one := strings.Cut(r.Targets[0], "@")
 	if errors.Is(err, errNoSnapshot) && one {
-		if _, other := c.findSnapshot(ctx, which); other == nil {
+		if _, other := findSnapshot(ctx, c, which); other == nil {
 			err = fmt.Errorf("snapshot %s was not taken of %s; allowed: the volume's own snapshots; fix: restore it to a new "+
 				"claim with kubectl remora restore", which, name)
 		}
@@ -96,15 +96,13 @@ func (c *Cluster) revertTarget(ctx context.Context, r RevertRequest) (target str
 	return s.Name, names, nil
 }
 
-func claimOrName(o *v1alpha1.VolumeObject) string { return cmp.Or(o.Spec.Claim, o.Name) }
-
 // setRevert sets the annotations of a revert on the claim of a volume, or on a Volume without a claim.
 // An empty value removes an annotation.
-func (c *Cluster) setRevert(ctx context.Context, o *v1alpha1.VolumeObject, request, with string) error {
+func setRevert(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject, request, with string) error {
 	var annotated client.Object = o.DeepCopy()
 	if o.Spec.Claim != "" {
 		claim := &corev1.PersistentVolumeClaim{}
-		if err := c.objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: o.Spec.Claim}, claim); err != nil {
+		if err := c.Objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: o.Spec.Claim}, claim); err != nil {
 			return err
 		}
 		annotated = claim
@@ -116,19 +114,19 @@ func (c *Cluster) setRevert(ctx context.Context, o *v1alpha1.VolumeObject, reque
 		}
 	}
 	patch, _ := json.Marshal(values) // plain data
-	return c.objects.Patch(ctx, annotated, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":%s}}`, patch)))
+	return c.Objects.Patch(ctx, annotated, client.RawPatch(types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":%s}}`, patch)))
 }
 
 // followRevert waits for the revert with the given annotation, and then removes the annotation.
-func (c *Cluster) followRevert(ctx context.Context, o *v1alpha1.VolumeObject, text string, r RevertRequest) error {
+func followRevert(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject, text string, r RevertRequest) error {
 	request, err := volume.ParseRevertRequest(text)
 	if err != nil {
 		return err
 	}
 	var s v1alpha1.RevertStatus
 	shown := ""
-	ended, err := await(ctx, r.Wait, func() (bool, error) {
-		now, err := c.volume(ctx, o.Name)
+	ended, err := admin.Await(ctx, r.Wait, func() (bool, error) {
+		now, err := c.Volume(ctx, o.Name)
 		if err != nil {
 			return false, err
 		} else if s = now.Status.Revert; s.Request != text && now.Reverts() >= request.Number {
@@ -141,35 +139,35 @@ func (c *Cluster) followRevert(ctx context.Context, o *v1alpha1.VolumeObject, te
 			if shown = line; s.Phase == v1alpha1.RevertWaiting && s.Message != "" && !r.Restart {
 				line += "; delete them, or use --restart"
 			}
-			c.printLine("%s", line)
+			c.PrintLine("%s", line)
 		}
 		// The controller sets the message once no volume admits new pods.
 		if r.Restart && s.Phase == v1alpha1.RevertWaiting && s.Message != "" {
-			err = c.deleteUsers(ctx, now)
+			err = deleteUsers(ctx, c, now)
 		}
 		return !s.Active(), err
 	})
 	if !ended && ctx.Err() != nil {
 		return fmt.Errorf("the command was interrupted, but the revert continues; to cancel it: kubectl remora snapshot revert "+
-			"--cancel %s -n %s", claimOrName(o), c.Namespace)
+			"--cancel %s -n %s", admin.ClaimOrName(o), c.Namespace)
 	} else if err != nil {
 		return err
 	} else if !ended {
 		return fmt.Errorf("the revert has not ended after %v, and continues; to see why: kubectl remora doctor", r.Wait)
 	}
 	// A Volume and its claim that are restored from a backup must not be reverted again.
-	err = c.setRevert(ctx, o, "", "")
+	err = setRevert(ctx, c, o, "", "")
 	if s.Phase == v1alpha1.RevertFailed {
 		return fmt.Errorf("the revert has failed, and the data is unchanged: %s", plain.Line(s.Message))
 	}
-	c.printLine("reverted to %s; to undo that: kubectl remora snapshot revert %s --restart -n %s", request.Target, s.Safety, c.Namespace)
+	c.PrintLine("reverted to %s; to undo that: kubectl remora snapshot revert %s --restart -n %s", request.Target, s.Safety, c.Namespace)
 	return err
 }
 
 // deleteUsers deletes the pods that the revert of a volume waits for.
-func (c *Cluster) deleteUsers(ctx context.Context, leader *v1alpha1.VolumeObject) error {
+func deleteUsers(ctx context.Context, c *admin.Cluster, leader *v1alpha1.VolumeObject) error {
 	for _, v := range leader.Status.Revert.Volumes {
-		o, err := c.volume(ctx, v.Name)
+		o, err := c.Volume(ctx, v.Name)
 		if err != nil {
 			return err
 		} else if s := &o.Status.Revert; s.ID != leader.Status.Revert.ID || s.Phase != v1alpha1.RevertWaiting {
@@ -177,11 +175,11 @@ func (c *Cluster) deleteUsers(ctx context.Context, leader *v1alpha1.VolumeObject
 		}
 		for _, user := range volume.Users(o) {
 			var pod corev1.Pod
-			err := c.objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: user.Pod}, &pod)
+			err := c.Objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: user.Pod}, &pod)
 			if err == nil && string(pod.UID) == user.UID && pod.DeletionTimestamp == nil && pod.Status.Phase != corev1.PodSucceeded &&
 				pod.Status.Phase != corev1.PodFailed {
-				c.printLine("deleting pod %s", pod.Name)
-				err = c.objects.Delete(ctx, &pod, client.Preconditions{UID: &pod.UID})
+				c.PrintLine("deleting pod %s", pod.Name)
+				err = c.Objects.Delete(ctx, &pod, client.Preconditions{UID: &pod.UID})
 			}
 			if client.IgnoreNotFound(err) != nil && !apierrors.IsConflict(err) {
 				return err
@@ -192,21 +190,21 @@ func (c *Cluster) deleteUsers(ctx context.Context, leader *v1alpha1.VolumeObject
 }
 
 // CancelRevert ends the revert of a volume, and of the others that are reverted with it.
-func (c *Cluster) CancelRevert(ctx context.Context, name string) error {
-	o, err := c.volumeOrClaim(ctx, name)
+func CancelRevert(ctx context.Context, c *admin.Cluster, name string) error {
+	o, err := c.VolumeOrClaim(ctx, name)
 	if err == nil && o.Status.Revert.Active() {
-		o, err = c.volume(ctx, o.Status.Revert.Volumes[0].Name)
+		o, err = c.Volume(ctx, o.Status.Revert.Volumes[0].Name)
 	}
 	if err != nil {
 		return err
-	} else if err := c.setRevert(ctx, o, "", ""); err != nil {
+	} else if err := setRevert(ctx, c, o, "", ""); err != nil {
 		return err
 	} else if !o.Status.Revert.Active() {
-		c.printLine("%s is not being reverted", name)
+		c.PrintLine("%s is not being reverted", name)
 		return nil
 	}
-	ended, err := await(ctx, time.Minute, func() (_ bool, err error) {
-		o, err = c.volume(ctx, o.Name)
+	ended, err := admin.Await(ctx, time.Minute, func() (_ bool, err error) {
+		o, err = c.Volume(ctx, o.Name)
 		return err == nil && (!o.Status.Revert.Active() || o.Status.Revert.Phase == v1alpha1.RevertWriting), err
 	})
 	if err != nil {
@@ -217,6 +215,6 @@ func (c *Cluster) CancelRevert(ctx context.Context, name string) error {
 		return fmt.Errorf("the revert has changed data, and cannot be canceled; fix: undo it with kubectl remora snapshot "+
 			"revert %s --restart -n %s", s.Safety, c.Namespace)
 	}
-	c.printLine("canceled the revert; the data is unchanged")
+	c.PrintLine("canceled the revert; the data is unchanged")
 	return nil
 }
