@@ -194,8 +194,7 @@ func waitForMountsHook(probeTarget string) *corev1.Lifecycle {
 //
 // The command polls for probePollSeconds and prints the reason if it fails. One probe every 30
 // seconds is therefore enough, and the pod becomes ready as soon as its mounts are served. A
-// leading 0 before the port or socket selects this behavior. The remora-init of 0.1.0 parses the
-// same port and polls until the kubelet's timeout.
+// leading 0 before the port or socket selects this behavior.
 const (
 	probePollSeconds = 20 // must match the polling time in cmd/remora-init
 	probeTimeout     = probePollSeconds + 10

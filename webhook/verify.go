@@ -104,14 +104,10 @@ func restartPolicy(c corev1.Container) string {
 	return string(*c.RestartPolicy)
 }
 
-// sameProbe reports whether two probes perform the same check. It also accepts the HTTP probe that
-// a 0.1.0 webhook injects while it runs alongside this one during an upgrade.
+// sameProbe reports whether two probes perform the same check.
 func sameProbe(have, want *corev1.Probe) bool {
 	if have == nil || want == nil {
 		return have == want
-	}
-	if get := have.HTTPGet; get != nil {
-		return get.Path == "/readyz" && get.Port.IntValue() == Port && get.Host == ""
 	}
 	return reflect.DeepEqual(have.Exec, want.Exec)
 }

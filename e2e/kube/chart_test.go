@@ -4,7 +4,6 @@ package kube
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -76,25 +75,16 @@ func (s *space) configure(values string) {
 	s.awaitOldPods()
 }
 
-var releasedWithChart = flag.String("released-chart", "78c6fe2b,4be76229,fb41f930",
-	"comma-separated Git commits of the releases that TestUpgradeFromReleasedChart upgrades from; 05cf93a or later")
-
-// TestUpgradeFromReleasedChart upgrades the chart of each recent release under load, and rolls it back.
+// TestUpgradeFromReleasedChart upgrades the chart of the last release under load, and rolls it back.
 // Each version's controller must also be able to take a snapshot with the other version's sidecar.
 func TestUpgradeFromReleasedChart(t *testing.T) {
 	if !here.own {
 		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
 	}
-	for commit := range strings.SplitSeq(*releasedWithChart, ",") {
-		t.Run(commit, func(t *testing.T) { upgradeFromChart(t, commit) })
-	}
-}
-
-func upgradeFromChart(t *testing.T, commit string) {
 	const image, chart, releasedChart = "remora:released", "manifests/chart", "bin/e2e-released/tree/manifests/chart"
 	s := newSpace(t)
 	s.helm("lint", "--strict", "--kube-version", binaries.Version, chart)
-	s.loadReleased(commit, image)
+	s.loadReleased(lastRelease, image)
 	s.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
 	s.system("delete", "-k", filepath.Join(s.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
 	t.Cleanup(func() {

@@ -144,36 +144,3 @@ func TestSharedCrowd(t *testing.T) {
 	t.Logf("FIGURE %d clients: a keeper peaks at %d MiB; a round of calls takes %v, and %v beside a frozen client", *crowd, peak, alone, beside)
 	require.LessOrEqual(t, peak, 300)
 }
-
-// TestSharedWithReleasedSidecar downgrades the sidecar of one client to a release without remote mounts. That
-// pod's I/O waits until it is upgraded again, and the other client continues.
-func TestSharedWithReleasedSidecar(t *testing.T) {
-	s := newLocalSpace(t)
-	old := *remoraName + "-released" // the tests' installation allows images with this prefix
-	s.loadReleased("78c6fe2b", old)
-	s.apply(sharedAcrossNodes("shared", "remora-shared", "1Gi"))
-	for _, node := range []string{"n1", "n2"} {
-		s.apply(barePod(node, "", usesClaim("shared")+selectNode(node), idleContainer()))
-	}
-	s.ready("n1")
-	s.ready("n2")
-	s.inPod("n1", "echo before >/data/file")
-	setImage := func(image string) {
-		s.kubectl("patch", "pod", "n1", "--type=json", "-p",
-			fmt.Sprintf(`[{"op": "replace", "path": "/spec/initContainers/0/image", "value": %q}]`, image))
-	}
-	setImage(old)
-	var log string
-	s.until("the old sidecar to refuse the volume", func() bool {
-		log, _ = s.tryLogs("n1", "remora")
-		return strings.Contains(log, `unknown key`) && strings.Contains(log, "shared")
-	})
-	t.Log(log)
-	s.inPod("n2", "echo meanwhile >>/data/file")
-	setImage(*remoraName)
-	s.until("the current sidecar", func() bool {
-		log, _ = s.tryLogs("n1", "remora")
-		return strings.Contains(log, "serving a remote mount")
-	})
-	require.Equal(t, "before\nmeanwhile\n", s.inPod("n1", "cat /data/file"))
-}

@@ -5,7 +5,6 @@ package kube
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"net/url"
 	"os"
@@ -21,17 +20,15 @@ import (
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
-// released is the commit that the upgrade starts from. The default is the first release, 0.1.0, which
-// is the longest upgrade. e2e/released_test.go lists the later releases.
-var released = flag.String("released", "422d8e985fabaddabd2e92e9b972e4e5045a221f",
-	"Git commit of the release that TestUpgradeFromReleased upgrades from")
+// lastRelease is the commit from which a rolling upgrade is supported.
+const lastRelease = "fb41f930"
 
 // TestUpgradeFromReleased follows docs/operate/upgrade.md from the released version to the current
 // version and back, with a volume in use. The applications must see no error, and each pod must
 // find its predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
 	const image = releasedImage
-	s, install := newReleasedSpace(t, *released)
+	s, install := newReleasedSpace(t, lastRelease)
 	install()
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
 	s.apply(statefulSet("remounted", 1, writerContainer("data", "-pause", "20ms")))

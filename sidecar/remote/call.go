@@ -108,7 +108,7 @@ func (k *call) run(io *telemetry.IO) error {
 
 // trustsRecentConfirmation reports whether a call is exempt from rule 2 while Server.recentlyConfirmed holds.
 func (k *call) trustsRecentConfirmation() bool {
-	if k.Op == OpLookup || k.Op == OpReadDir || k.Op == opLookupAll {
+	if k.Op == OpLookup || k.Op == OpReadDir {
 		return k.c.s.cfg.Sole || k.c.s.caches() // the next owner then waits for longer than the exemption lasts
 	}
 	return k.Op == OpFlush || operations[k.Op].class == readsContent && !k.onDisk() || k.c.s.cfg.Sole && k.Op != opAttach

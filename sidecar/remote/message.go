@@ -41,9 +41,9 @@ const (
 	OpTestLock
 	OpSetLock
 	OpWaitLock
-	OpFlush     // releases the fcntl locks of Lock.Owner, and announces the OpRelease of Lock.Handle
-	OpRelease   // releases the locks that were taken through Lock.Handle
-	opLookupAll // looks up the NUL-separated names in Data; only clients of earlier releases send it
+	OpFlush   // releases the fcntl locks of Lock.Owner, and announces the OpRelease of Lock.Handle
+	OpRelease // releases the locks that were taken through Lock.Handle
+	opReserved
 
 	// The remaining operations mirror methods of cachefs.FS that only a sole client calls.
 	opMapped
@@ -104,9 +104,6 @@ const NotMappable = 1
 
 // MaxData is the most that a request reads or writes.
 const MaxData = 1 << 20
-
-// maxLookups is the number of names that opLookupAll may have.
-const maxLookups = 128
 
 // Args are the arguments of a Request that have a fixed size. FORMAT.md lists those of each operation.
 type Args struct {
@@ -258,7 +255,7 @@ func decodeRequest(head []byte) (*Request, error) {
 	decode(d, &r.Args)
 	r.Name, r.ToName = d.string(), d.string()
 	r.delivered = numbers[uint64](d)
-	if d.err == nil && (r.Op == 0 || r.Op >= numOps) {
+	if d.err == nil && (r.Op == 0 || r.Op == opReserved || r.Op >= numOps) {
 		d.err = fmt.Errorf("%w: unknown operation %d", ErrMalformed, r.Op)
 	}
 	return r, d.err

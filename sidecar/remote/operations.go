@@ -43,7 +43,6 @@ var operations = [numOps]operation{
 	OpWaitLock:    {telemetry.OpSetlk, changesLocks, (*call).setLock, (*call).recallLock},
 	OpFlush:       {telemetry.OpFlush, changesLocks, (*call).flush, (*call).recallFlush},
 	OpRelease:     {telemetry.OpRelease, changesLocks, (*call).releaseHandle, nil},
-	opLookupAll:   {telemetry.OpLookup, readsNames, (*call).lookupAll, nil},
 
 	opMapped:        {telemetry.OpGetattr, readsContent, (*call).mapped, nil},
 	opCompareCached: {telemetry.OpGetattr, readsContent, (*call).compareCached, nil},
@@ -90,23 +89,6 @@ func (k *call) returnEntry(run func() (cachefs.Attr, error)) error {
 
 func (k *call) lookup() error {
 	return k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Lookup(k.Ino, k.Name) })
-}
-
-func (k *call) lookupAll() error {
-	names := strings.Split(string(k.Data), "\x00")
-	if len(names) > maxLookups {
-		return syscall.EINVAL
-	}
-	return k.c.s.orphans.introduce(k.caller.Client, func() (newest meta.Ino, _ error) {
-		for _, name := range names {
-			a, err := k.fs.Lookup(k.Ino, name)
-			if err != nil { // the client learns the error from OpLookup
-				a = cachefs.Attr{}
-			}
-			k.reply.Data, newest = encode(k.reply.Data, &a), max(newest, a.Ino)
-		}
-		return newest, nil
-	})
 }
 
 func (k *call) getAttr() error { return k.returnAttr(k.fs.Attr(k.Ino)) }

@@ -55,8 +55,7 @@ func (s *State) noteIndependence(o *v1alpha1.VolumeObject) bool {
 	}
 	replicas := slices.DeleteFunc(slices.Clone(o.Status.Members), func(m v1alpha1.Member) bool { return m.Witness || m.Lost })
 	for _, m := range replicas {
-		// An older release reports only Recalled, which implies Independent.
-		if r := s.Replica(o, m); !s.inSync(o, m) || !r.Independent && !r.Recalled {
+		if r := s.Replica(o, m); !s.inSync(o, m) || !r.Independent {
 			return false
 		}
 	}

@@ -53,7 +53,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a source is released during the restore", "TestASourceOutlivesItsVolumeSnapshot",
 			"cluster/controller/internal/datasource/volumes.go", " && !needs.ReadsSource(o)", ""},
 		{"a source is released without a report", "TestASourceIsReleasedOnlyOnTheReportsOfAllReplicas",
-			"cluster/controller/rules/needs.go", " || !r.Independent && !r.Recalled", " || r.Full"},
+			"cluster/controller/rules/needs.go", " || !r.Independent", " || r.Full"},
 		{"a lost pin stays lost", "TestALostPinComesBack", "cluster/controller/internal/datasource/pins.go",
 			`o.Status.Source.ID == ""`, "true"},
 		{"a missing pin permits a deletion", "TestADeletionWaitsForALazyRestoreWithoutItsPin",

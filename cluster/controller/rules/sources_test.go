@@ -20,8 +20,8 @@ func TestAReaderFailsOverWithoutReplicas(t *testing.T) {
 }
 
 func TestASourceIsReleasedOnlyOnTheReportsOfAllReplicas(t *testing.T) {
-	independent, recalled, syncing := replica(status.InSync), replica(status.InSync), replica(status.Syncing)
-	independent.Independent, recalled.Recalled, syncing.Independent = true, true, true
+	independent, syncing := replica(status.InSync), replica(status.Syncing)
+	independent.Independent, syncing.Independent = true, true
 	for name, c := range map[string]struct {
 		first    health.Replica // the report of the replica that was restored
 		off      bool
@@ -32,7 +32,6 @@ func TestASourceIsReleasedOnlyOnTheReportsOfAllReplicas(t *testing.T) {
 		"empty, before its fill": {first: syncing},
 		"no report":              {first: independent, off: true},
 		"done":                   {first: independent, released: true},
-		"done, older release":    {first: recalled, released: true},
 	} {
 		w := newWorld(t, 3)
 		st := &w.Volumes[0].Status

@@ -33,11 +33,7 @@ const (
 
 // Usage returns how full a volume is according to its sidecar, or the zero Usage if none reports.
 func (s *State) Usage(o *v1alpha1.VolumeObject) health.Usage {
-	r := s.Replica(o, memberOn(new(o.Volume()), o.Status.OwnerNode))
-	if r.Usage.Bytes == 0 && r.Used > 0 && o.Status.FSType == "" { // older versions report only Used
-		return health.Usage{Bytes: uint64(o.Spec.Size), UsedBytes: r.Used}
-	}
-	return r.Usage
+	return s.Replica(o, memberOn(new(o.Volume()), o.Status.OwnerNode)).Usage
 }
 
 // Percentages formats a known usage like status.used and status.usedInodes.

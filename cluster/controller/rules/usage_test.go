@@ -72,18 +72,6 @@ func TestASmallExt4NeedsAnotherBlockGroup(t *testing.T) {
 	}
 }
 
-func TestUsageOfAnOlderSidecar(t *testing.T) {
-	// The disk of a block volume also holds deleted files, so its usage is not shown.
-	for fsType, want := range map[string]string{"": "100%", "ext4": ""} {
-		w := newWorld(t, 3)
-		o, r := w.Volumes[0], replica(status.InSync)
-		r.Used, o.Status.FSType = uint64(o.Spec.Size), fsType
-		w.reports["n1"] = r
-		w.run(time.Minute)
-		require.Equal(t, want, o.Status.Used)
-	}
-}
-
 func TestSummaryFollowsTheCluster(t *testing.T) {
 	w := newWorld(t, 3)
 	summary := &w.Volumes[0].Status.Summary
