@@ -108,29 +108,29 @@ func (r *reaper) reapInherited() {
 		}
 	}
 	r.workers.Go(func() {
-		var empty []meta.Ino
+		var unchanged []meta.Ino
 		for ino, kind := range orphans {
 			if kind != meta.OrphanUnlinked || r.closing.Load() {
 				continue
-			} else if a, err := r.fs.Attr(ino); err == nil && a.Size == 0 {
-				empty = append(empty, ino)
+			} else if a, err := r.fs.Attr(ino); err == nil && a.Size == 0 && a.Ctime == a.Btime {
+				unchanged = append(unchanged, ino)
 			} else {
 				r.reapOne(ino)
 			}
 		}
-		r.reapAfterResend(empty)
+		r.reapAfterResend(unchanged)
 	})
 }
 
-// reapAfterResend is like reapOne for inherited empty files, once the kernel has had time to resend its
-// requests. The kernel does not know an O_TMPFILE file until it receives the response that names the file.
-func (r *reaper) reapAfterResend(empty []meta.Ino) {
+// reapAfterResend is like reapOne for inherited files that were never changed, once the kernel has had time to
+// resend its requests. The kernel does not know an O_TMPFILE file until it receives the response.
+func (r *reaper) reapAfterResend(unchanged []meta.Ino) {
 	const resendDelays = 30 // in units of Config.RetryAfter
 	select {
 	case <-r.fs.fetches.Done():
 	case <-time.After(resendDelays * r.fs.cfg.RetryAfter):
 	}
-	for _, ino := range empty {
+	for _, ino := range unchanged {
 		if r.fs.fetches.Err() == nil {
 			r.reapOne(ino)
 		}
