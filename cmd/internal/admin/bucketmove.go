@@ -82,7 +82,7 @@ func describeMove(b rules.ClassBucket) string {
 	case m.To != b.Wanted.URL:
 		return fmt.Sprintf("waiting for the controller to begin the move to %s; backups still go to %s", b.Wanted.URL, b.Status.URL)
 	case m.Problem != "":
-		return fmt.Sprintf("backups still go to %s, because the move to %s fails: %s", b.Status.URL, m.To, m.Problem)
+		return fmt.Sprintf("backups still go to %s, because the move to %s fails, and is retried: %s", b.Status.URL, m.To, m.Problem)
 	}
 	return fmt.Sprintf("%s of %s copied to %s and verified; backups still go to %s", status.FormatBytes(uint64(m.CopiedBytes)),
 		status.FormatBytes(uint64(m.TotalBytes)), m.To, b.Status.URL)
@@ -124,7 +124,7 @@ func examineBucketMoves(s *rules.State) (all []doctor.Finding) {
 		f := doctor.Finding{Level: doctor.Warns, About: "class " + name, Text: describeMove(b),
 			Fix: "keep the previous bucket and its Secret until this command ends: kubectl remora snapshot move " + name}
 		if b.Status.Move.Problem != "" {
-			f.Level, f.Fix = doctor.Stops, "fix the error; the move is retried every minute. To cancel it, restore spec.bucket of the class"
+			f.Fix = "fix the error; the move is retried every minute. To cancel it, restore spec.bucket of the class"
 		}
 		all = append(all, f)
 	}

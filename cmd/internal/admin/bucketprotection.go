@@ -46,7 +46,9 @@ func protectionOf(class *v1alpha1.VolumeClass) bucket.Protection {
 	case metav1.ConditionTrue:
 		p.State = bucket.Protected
 	case metav1.ConditionFalse:
-		p.State = bucket.Unprotected
+		if p.State = bucket.Unprotected; class.Spec.EvictAbove != "" || class.Spec.EvictAfter != "" {
+			p.Detail += "; the bucket also has the only copy of the cold data of live volumes"
+		}
 	}
 	return p
 }

@@ -25,6 +25,6 @@ func (e *examination) coldData() {
 	}
 	for _, url := range slices.Sorted(maps.Keys(volumes)) {
 		e.add(doctor.Fine, "cold data", fmt.Sprintf("%s may have the only copy of the cold or not yet downloaded data of %d "+
-			"volume(s): keep versioning on there, and let no lifecycle rule delete or archive current objects", url, volumes[url]), "")
+			"volume(s): that bucket needs versioning, and no lifecycle rule may delete or archive its current objects", url, volumes[url]), "")
 	}
 }

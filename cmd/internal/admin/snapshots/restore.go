@@ -77,11 +77,18 @@ func Restore(ctx context.Context, c *admin.Cluster, r RestoreRequest) error {
 		return fmt.Errorf("invalid --to %q; allowed: the name of a new claim, with lowercase letters, digits, - and .; "+
 			"fix: use, for example, --to data-copy-0", r.To)
 	}
-	if r.Inherit {
-		if err := inherit(ctx, c, r.From); err != nil {
-			return err
-		}
+	if !r.Inherit {
+		return restore(ctx, c, r)
+	} else if err := inherit(ctx, c, r.From); err != nil {
+		return err
+	} else if err := restore(ctx, c, r); err != nil {
+		return fmt.Errorf("%w. The namespace still inherits; to undo that: kubectl annotate namespace %s %s-",
+			err, c.Namespace, v1alpha1.AnnotationInheritSnapshots)
 	}
+	return nil
+}
+
+func restore(ctx context.Context, c *admin.Cluster, r RestoreRequest) error {
 	source, err := findRestoreSource(ctx, c, r.From)
 	if err != nil {
 		return err
@@ -95,9 +102,11 @@ func Restore(ctx context.Context, c *admin.Cluster, r RestoreRequest) error {
 	}
 	switch {
 	case size == 0:
-		return fmt.Errorf("%s names no Volume or claim in namespace %s; fix: correct the name, or, if the volume "+
-			"was deleted, set --size and --storage-class; or, for a snapshot of an earlier namespace, add --inherit",
-			r.From, c.Namespace)
+		fix := "correct the name, and write a snapshot as VOLUME@NAME; or, if the volume was deleted, set --size and --storage-class"
+		if !r.Inherit {
+			fix += "; or, for a snapshot of an earlier namespace, add --inherit"
+		}
+		return fmt.Errorf("%s names no Volume or claim in namespace %s; fix: %s", r.From, c.Namespace, fix)
 	case class == "":
 		return fmt.Errorf("%s has no claim to take the StorageClass from; fix: set --storage-class to a StorageClass "+
 			"whose VolumeClass uses the snapshot's bucket", r.From)
@@ -169,6 +178,9 @@ func findRestoreSource(ctx context.Context, c *admin.Cluster, reference string) 
 			for _, found := range all { // the newest one that describes the claim counts
 				s.use(found.member.Claim)
 			}
+			if from.Time.IsZero() {
+				return s, checkOneVolume(reference, all)
+			}
 		}
 		return s, nil
 	}
@@ -202,6 +214,20 @@ func findRestoreSource(ctx context.Context, c *admin.Cluster, reference string) 
 	// Unlike a number, the snapshot's name stays unambiguous if the volume is recreated.
 	s.from, s.content = found.member.Name+"@"+found.Name, found.member.Bytes
 	return s, nil
+}
+
+// checkOneVolume returns an error if the stored snapshots of a name are those of several volumes.
+func checkOneVolume(reference string, all []foundSnapshot) error {
+	var ids, choices []string
+	for _, s := range slices.Backward(all) {
+		if id := s.member.ID; id != "" && s.Status.Phase == v1alpha1.SnapshotStored && !slices.Contains(ids, id) {
+			ids, choices = append(ids, id), append(choices, fmt.Sprintf("%s@latest (which has the snapshot %s)", id, s.Name))
+		}
+	}
+	if len(ids) < 2 {
+		return nil
+	}
+	return fmt.Errorf("%s is ambiguous: %w; specify %s", reference, errAmbiguousSnapshot, strings.Join(choices, " or "))
 }
 
 // checkNoPendingRestore returns an error if a claim names a snapshot in its annotation, and has not been

@@ -134,6 +134,8 @@ func Snapshots(ctx context.Context, c *admin.Cluster, volume string, asJSON bool
 		c.PrintLine("There are no Snapshots. Snapshots in a bucket appear soon after a pod in the namespace uses that " +
 			"bucket's class, if the bucket is reachable.")
 		c.PrintLine("To list those of a lost cluster, name one of its namespaces with -n, before you create it here.")
+		c.PrintLine("A recreated namespace lists those of its predecessor only after: kubectl annotate namespace NAME %s=true",
+			v1alpha1.AnnotationInheritSnapshots)
 		return nil
 	}
 	return printSnapshots(c, all)

@@ -177,3 +177,15 @@ func tieredCluster(t *testing.T, out io.Writer, disconnected chan<- bool) *admin
 	c.Objects = objects
 	return c
 }
+
+func TestTheLatestOfSeveralDeletedVolumesIsRefused(t *testing.T) {
+	c := snapshotCluster(t, io.Discard)
+	require.NoError(t, c.Objects.Delete(t.Context(), &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pvc-a"}}))
+	require.NoError(t, c.Objects.Delete(t.Context(), &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a"}}))
+	r := RestoreRequest{From: "a@latest", To: "copy", Size: "1Gi", StorageClass: "fast"}
+	err := Restore(t.Context(), c, r)
+	require.ErrorIs(t, err, errAmbiguousSnapshot)
+	require.ErrorContains(t, err, "old@latest")
+	r.From = "old@latest"
+	require.NoError(t, Restore(t.Context(), c, r))
+}
