@@ -142,7 +142,7 @@ otel-sdk:
     go.opentelemetry.io/otel/exporters: only telemetry exports spans
 
 libraries:
-  files: ["$all", "!**/{replicationtest,planted,buckettest,supervisor,golden,baddisk}/*.go", "!$test"]
+  files: ["$all", "!**/{admintest,replicationtest,planted,buckettest,supervisor,golden,baddisk}/*.go", "!$test"]
   listMode: lax
   deny:
     github.com/stretchr/testify: only for tests and test helpers

@@ -106,7 +106,7 @@ func (w *world) upload(id pack.Volume, group string) {
 	keys, err := seal.New(h.Key(), "tenant")
 	require.NoError(t, err)
 	keys.SaltsFrom(func(i record.Incarnation) ([]byte, error) {
-		owner, err := upload.OwnerOf(h.Group().Store(), i)
+		owner, err := upload.OwnerOf(h.Group().Store().Exporter, i)
 		return owner.Salt, err
 	})
 	cfg := upload.Config{Bucket: bucket.New(faulty.New(), bucket.Config{}), Volume: id, Keys: keys, Size: 2 << 30,

@@ -178,7 +178,7 @@ func (c *cluster) runKeeper(task v1alpha1.StandbyTask) {
 
 // read returns the content of the site's replica.
 func (c *cluster) read() (content [slots]uint32) {
-	fs := cachefs.ReadOnly(c.replica.Store, c.replica.keys)
+	fs := cachefs.ReadOnly(c.replica.Store.Exporter, c.replica.keys)
 	file, err := fs.Lookup(meta.Root, "file")
 	for slot := 0; slot < slots && err == nil; slot++ {
 		var number [4]byte

@@ -112,7 +112,7 @@ func (c *cluster) startPod() {
 	name := c.beginEpoch(o)
 	o.fence = c.newFence(o, catalog)
 	var err error
-	o.shipper, err = ship.New(ship.Config{Catalogue: catalog, Store: r.Store, Every: time.Second, Now: c.now, Rand: crand.Reader, Logger: quiet,
+	o.shipper, err = ship.New(ship.Config{Catalogue: catalog, Store: r.Store.Exporter, Every: time.Second, Now: c.now, Rand: crand.Reader, Logger: quiet,
 		Names: 4, BaseSegments: 6, Keep: 5 * time.Minute, Confirm: o.fence.Renew,
 		Settle:  func(context.Context) error { return nil },
 		Observe: func(ctx context.Context, _ string, work func(context.Context) error) error { return work(ctx) }})
@@ -198,5 +198,5 @@ func (c *cluster) checkShipped(r *replica) {
 func (c *cluster) upload(ctx context.Context, automatic bool) (pack.Snapshot, error) {
 	r := c.replica
 	return upload.Run(ctx, upload.Config{Bucket: c.bucket, Volume: volumeID, Keys: r.keys, Writer: c.catalog(nil).Writer, Automatic: automatic,
-		Store: r.Store, FS: c.disk, Dir: r.Dir(), Rand: crand.Reader, Now: c.now, Logger: quiet, Names: 2})
+		Store: r.Store.Exporter, FS: c.disk, Dir: r.Dir(), Rand: crand.Reader, Now: c.now, Logger: quiet, Names: 2})
 }
