@@ -31,7 +31,7 @@ func TestCreatingFilesInANewDirectoryDoesNotSearchTheStore(t *testing.T) {
 	fs, log := openSlow(t, false)
 	dir := mustCreate(t, fs, meta.Root, "dir", syscall.S_IFDIR)
 	state := &searchedState{State: log}
-	fs.view.state = state
+	fs.view.state, fs.cfg.State = state, state
 	for i := range 1000 {
 		for _, parent := range []meta.Ino{dir, meta.Root} {
 			_, err := fs.Lookup(parent, strconv.Itoa(i))

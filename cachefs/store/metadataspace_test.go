@@ -80,3 +80,18 @@ func TestDeletedXattrsAreReleased(t *testing.T) {
 	s.CompactXattrs(1 << 30)
 	require.Eventually(t, func() bool { return s.MetadataBytes() < values*size/4 }, time.Minute, 10*time.Millisecond)
 }
+
+// TestMetadataBytesOfAnIdleStoreIsCached counts allocations, because sampling Pebble's metrics makes several.
+// A disk asks all of its stores on behalf of each of them.
+func TestMetadataBytesOfAnIdleStoreIsCached(t *testing.T) {
+	s, err := store.Open(store.Config{FS: disk.OS, Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	empty := s.MetadataBytes()
+	owner := &record.Record{Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: 1, Incarnation: 1}}}
+	require.NoError(t, s.Apply([]store.Entry{{Index: 1, Record: owner}}))
+	_, err = s.Checkpoint()
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return s.MetadataBytes() > empty }, time.Minute, time.Millisecond)
+	require.Zero(t, testing.AllocsPerRun(1000, func() { s.MetadataBytes() }))
+}

@@ -193,6 +193,7 @@ func (db *metaDB) pebbleOptions() *pebble.Options {
 			},
 		},
 	}
+	db.sampler.watch(o.EventListener)
 	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, 1 }
 	o.Experimental.CompactionScheduler = db.compactions
 	o.DisableAutomaticCompactions = db.cfg.Offline

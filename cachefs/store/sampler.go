@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -18,6 +19,9 @@ type sampler struct {
 	last     pebble.Metrics
 	inFlight chan struct{} // closed when the current sample is ready; nil if none is in flight
 	closed   bool
+
+	// current is true if no table was added or removed since the last sample began.
+	current atomic.Bool
 }
 
 // metrics returns Pebble's current metrics, or the last sample while a write is waiting for free
@@ -35,11 +39,34 @@ func (db *metaDB) metrics() pebble.Metrics {
 	return db.sampler.last
 }
 
+// diskBytes returns the size of Pebble's files. A disk asks each of its stores whenever one of them
+// needs space, so diskBytes takes a new sample only if the tables have changed.
+func (db *metaDB) diskBytes() int64 {
+	p := &db.sampler
+	p.mu.Lock()
+	size, current := p.last.DiskSpaceUsage(), p.inFlight == nil && p.current.Load()
+	p.mu.Unlock()
+	if !current {
+		m := db.metrics()
+		size = m.DiskSpaceUsage()
+	}
+	return int64(size)
+}
+
+// watch makes Pebble report each change of its tables to the sampler.
+func (p *sampler) watch(l *pebble.EventListener) {
+	l.FlushEnd = func(pebble.FlushInfo) { p.current.Store(false) }
+	l.CompactionEnd = func(pebble.CompactionInfo) { p.current.Store(false) }
+	l.TableIngested = func(pebble.TableIngestInfo) { p.current.Store(false) }
+	l.TableDeleted = func(pebble.TableDeleteInfo) { p.current.Store(false) }
+}
+
 func (p *sampler) start(db *pebble.DB) (sampled <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.inFlight == nil && !p.closed {
 		p.inFlight = make(chan struct{})
+		p.current.Store(true)
 		go func() {
 			m := db.Metrics()
 			p.mu.Lock()
@@ -65,9 +92,9 @@ func (p *sampler) close() {
 // MetadataBytes returns the size of the metadata on disk, with an estimate for the seal file. It does
 // not block when the disk is full.
 func (s *Store) MetadataBytes() int64 {
-	m := s.db.metrics()
+	size := s.db.diskBytes()
 	if s.HasSealFile() {
-		return int64(m.DiskSpaceUsage()) + max(s.blobs.blocks.sealed.Load(), 0)*sealfile.SlotBytes/record.ChunkBlocks
+		size += max(s.blobs.blocks.sealed.Load(), 0) * sealfile.SlotBytes / record.ChunkBlocks
 	}
-	return int64(m.DiskSpaceUsage())
+	return size
 }

@@ -65,7 +65,7 @@ func (s *Session) checkWritebacks() (err error) {
 		if ino := key.(meta.Ino); s.isDeleted(ino) {
 			s.lostWriteback.Delete(ino)
 		} else {
-			err = fmt.Errorf("%w; fix: restore or delete the file with inode %d", errLostWriteback, ino)
+			err = fmt.Errorf("%w; fix: replace or delete the file with inode %d", errLostWriteback, ino)
 		}
 	}
 	return err

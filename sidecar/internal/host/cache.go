@@ -23,6 +23,8 @@ type volumeCache struct {
 	// reconciled is set once the reconcile loop has listed the volumes without an error.
 	reconciled atomic.Bool
 
+	listing sync.Mutex // serializes ensureListed
+
 	mu      sync.Mutex
 	all     []v1alpha1.Volume                         // result of the last complete listing, including single-replica volumes
 	objects map[string]v1alpha1.Volume                // replicated volumes and the pod's own volumes, by name
@@ -113,6 +115,20 @@ func (c *volumeCache) refresh(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// ensureListed calls refresh unless the last listing contains the volume. A pod with many volumes thus
+// lists them once, instead of once for each.
+func (c *volumeCache) ensureListed(ctx context.Context, volume string) error {
+	c.listing.Lock()
+	defer c.listing.Unlock()
+	c.mu.Lock()
+	listed := slices.ContainsFunc(c.all, func(o v1alpha1.Volume) bool { return o.Name == volume })
+	c.mu.Unlock()
+	if listed {
+		return nil
+	}
+	return c.refresh(ctx)
 }
 
 // prune removes the volumes that are no longer assigned to a keeper in a cluster, and returns their

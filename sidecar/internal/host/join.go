@@ -167,7 +167,7 @@ func (h *Host) JoinOwn(ctx context.Context, volume, keyID string) (*Replica, err
 			"to connect to peers (--identity)", first.DesiredReplicas())
 	}
 	h.volumes.put(first)
-	_ = h.volumes.refresh(ctx) // poll logs errors of the listing
+	_ = h.volumes.ensureListed(ctx, volume) // poll logs errors of the listing
 	for logged := false; ; logged = true {
 		if now, err := h.cfg.Objects.Get(ctx, volume); err == nil {
 			h.volumes.put(now)

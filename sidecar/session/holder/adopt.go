@@ -186,5 +186,5 @@ func (r *rightsReader) Read(b []byte) (int, error) {
 	if err == nil && n == 0 {
 		err = io.EOF
 	}
-	return n, err
+	return max(n, 0), err
 }

@@ -153,7 +153,9 @@ func readAttached(conn *net.UnixConn) (a response, fds []int, err error) {
 	buf, oob := make([]byte, maxLine), make([]byte, unix.CmsgSpace(2*4))
 	for !bytes.HasSuffix(text, []byte("\n")) && len(text) < maxLine && err == nil {
 		var n, oobn int
-		n, oobn, _, _, err = conn.ReadMsgUnix(buf, oob)
+		if n, oobn, _, _, err = conn.ReadMsgUnix(buf, oob); err != nil {
+			break // n is -1
+		}
 		text = append(text, buf[:n]...)
 		if oobn > 0 {
 			fds, err = parseRights(oob[:oobn])

@@ -40,7 +40,7 @@ type Config struct {
 	Log    *slog.Logger
 	Notify func(Event)   // may be nil; called in order per volume; must not call the Server
 	Grace  time.Duration // how long attach waits for the previous sidecar to exit; zero means 1 s
-	Conns  int           // maximum number of open connections; zero means 64
+	Conns  int           // limit of open connections, apart from connsPerMount; zero means 64
 	// Other, if set, handles operations that this package does not define. Its result is sent as
 	// JSON, and its error is sent as a rejection.
 	Other func(ctx context.Context, op string, line []byte) (any, error)
@@ -58,6 +58,10 @@ type Config struct {
 	// LockTable is the path of the /proc/locks that shows the pod's processes. Empty means this process's own.
 	LockTable string
 }
+
+// connsPerMount is the number of connections that a mount may need at once: that of its sidecar,
+// that of the sidecar's successor, and two for calls about the volume.
+const connsPerMount = 4
 
 // Server hands the mounts of one pod to its sidecar.
 type Server struct {
@@ -155,7 +159,8 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 func (s *Server) register(u *net.UnixConn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.conns) >= s.cfg.Conns { // a tenant must not exhaust the holder's descriptors
+	// A tenant must not exhaust the holder's descriptors.
+	if s.closed || len(s.conns) >= s.cfg.Conns+connsPerMount*len(s.mounts) {
 		return false
 	}
 	s.conns[u] = struct{}{}
