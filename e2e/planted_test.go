@@ -28,9 +28,9 @@ func TestPlantedFormatChanges(t *testing.T) {
 		{"manifest", "bucket", packs, "'M', 'F'", "'M', 'X'"},
 		{"catalog", "bucket", packs, "'C', 'A'", "'C', 'X'"},
 		{"shipped log", "bucket", packs, "'L', 'G'", "'L', 'X'"},
-		{"origin", "cold", packs, "'O', 'R'", "'O', 'X'"},
+		{"origin", "bucket", packs, "'O', 'R'", "'O', 'X'"},
 		{"paged manifest", "paged", "tiering/pack/packlist.go", "'P', 'L'", "'P', 'X'"},
-		{"local bucket", "bucket", "tiering/bucket/dir/format.go", `"RMOB"`, `"RMOX"`},
+		{"local bucket", "bucket", "tiering/bucket/dir/format.go", "version    = 1", "version    = 2"},
 	} {
 		t.Run(c.format, func(t *testing.T) {
 			overlay := planted.Overlay(t, "..", []planted.Edit{{File: c.file, Old: c.from, New: c.to}})

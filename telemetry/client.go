@@ -1,10 +1,10 @@
 package telemetry
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -63,9 +63,8 @@ func (e *certificateError) Unwrap() error { return e.err }
 
 func isPEM(value string) bool { return strings.HasPrefix(strings.TrimSpace(value), "-----BEGIN ") }
 
-// readPEM returns value if it is PEM text. Otherwise it reads the file named by value, starting at
-// the first PEM block. The file may have leading text, as openssl writes, or use UTF-16 or a byte
-// order mark, as Windows tools do.
+// readPEM returns value if it is PEM text. Otherwise it reads the file named by value, which may have
+// a byte order mark.
 func readPEM(variable, value string) ([]byte, error) {
 	if isPEM(value) {
 		return []byte(value), nil
@@ -74,14 +73,13 @@ func readPEM(variable, value string) ([]byte, error) {
 	if err == nil {
 		data, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	}
+	if block, _ := pem.Decode(data); err == nil && block == nil {
+		err = fmt.Errorf("%s is not a PEM file: it has no block that starts with -----BEGIN", value)
+	}
 	if err != nil {
 		return nil, &certificateError{variable, err}
 	}
-	first := bytes.Index(data, []byte("-----BEGIN "))
-	if first < 0 {
-		return nil, &certificateError{variable, fmt.Errorf("%s is not a PEM file: no line starts with -----BEGIN", value)}
-	}
-	return bytes.ReplaceAll(data[first:], []byte("\r\n"), []byte("\n")), nil
+	return data, nil
 }
 
 // protocolMismatchError reports that the endpoint serves a different protocol than the one that the

@@ -63,9 +63,7 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 		v.changed(key+".lifecycle.postStart", "", "was changed", "as the injector wrote it")
 	}
 	for _, e := range want.Env {
-		// An older webhook that runs alongside this one during an upgrade does not set these
-		// variables, or sets another log level.
-		if e.Name == spec.TracePolicyVariable || e.Name == spec.FSGroupPolicyVariable || e.Name == spec.LogLevelVariable {
+		if e.Name == spec.LogLevelVariable { // two webhooks have different levels while a change is rolled out
 			continue
 		}
 		if !slices.ContainsFunc(have.Env, func(h corev1.EnvVar) bool { return h.Name == e.Name && sameSource(h, e) }) {

@@ -53,7 +53,6 @@ func (o *VolumeObject) State() State {
 		return StateReady
 	case st.Phase != VolumeReady:
 		return StatePending
-	// During the lazy restore of an older release, a volume is ready although no replica is in sync.
 	case inSync == "0" && !st.Cold.Bound() || apimeta.IsStatusConditionFalse(st.Conditions, ConditionReady):
 		return StateUnavailable
 	case st.Revert.Active():

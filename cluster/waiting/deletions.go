@@ -120,7 +120,7 @@ func (d *diagnosis) heldSnapshot(o *v1alpha1.Snapshot) *cause {
 	if o.Annotations[v1alpha1.AnnotationDeleteData] != "true" {
 		return nil
 	}
-	if o.Status.EffectiveReason() == v1alpha1.SnapshotDeletionPending {
+	if o.Status.Reason == v1alpha1.SnapshotDeletionPending {
 		why := strings.TrimPrefix(o.Status.Message, "deletion is pending: ")
 		return fromMessage(finding.Warns, why, fmt.Sprintf("correct the error; or, to keep the data: kubectl -n %s annotate "+
 			"snapshots.remora.dev %s %s-", o.Namespace, o.Name, v1alpha1.AnnotationDeleteData))

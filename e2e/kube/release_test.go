@@ -93,7 +93,7 @@ func (p publication) testQuickstart(t *testing.T) {
 // every kind of volume. Their clients report any I/O error or lost write.
 func (p publication) testUpgrade(t *testing.T) {
 	u, image := withoutRemora(t), p.repository+":0.2.0"
-	u.loadReleased("4be76229", releasedImage)
+	u.loadReleased(lastRelease, releasedImage)
 	u.helm("install", "remora", "bin/e2e-released/tree/manifests/chart", "--create-namespace", "--wait",
 		"--set", "image="+releasedImage, "--set", "localBucket.enabled=true")
 	c := newChaos(t, "")

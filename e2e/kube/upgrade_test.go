@@ -16,7 +16,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/e2e/supervisor"
 )
 
@@ -28,7 +27,7 @@ const lastRelease = "fb41f930"
 // find its predecessor's data.
 func TestUpgradeFromReleased(t *testing.T) {
 	const image = releasedImage
-	s, install := newReleasedSpace(t, lastRelease)
+	s, install := newReleasedSpace(t)
 	install()
 	s.apply(statefulSet("db", 1, writerContainer("data"), shell("sqlite", "data", sqliteScript)))
 	s.apply(statefulSet("remounted", 1, writerContainer("data", "-pause", "20ms")))
@@ -63,14 +62,14 @@ func TestUpgradeFromReleased(t *testing.T) {
 
 const releasedImage = "remora:released"
 
-// newReleasedSpace returns a namespace, and a function that installs a released commit. The current
+// newReleasedSpace returns a namespace, and a function that installs the last release. The current
 // version is installed again when the test ends.
-func newReleasedSpace(t *testing.T, commit string) (_ *space, install func()) {
+func newReleasedSpace(t *testing.T) (_ *space, install func()) {
 	if *installed || *offline || !here.own {
 		t.Skip("reinstalls Remora and loads images, which needs the cluster of `make cluster`")
 	}
 	s := newSpace(t)
-	s.loadReleased(commit, releasedImage)
+	s.loadReleased(lastRelease, releasedImage)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 		defer cancel()
@@ -83,10 +82,10 @@ func newReleasedSpace(t *testing.T, commit string) (_ *space, install func()) {
 	}
 }
 
-// TestUpgradeDuringRestore lets a release whose lazy restores have one voter begin a lazy and a full
-// restore. Both must get three voters after the upgrade, and finish.
+// TestUpgradeDuringRestore lets the last release begin a clone and a restore. Both must finish their downloads after
+// the upgrade.
 func TestUpgradeDuringRestore(t *testing.T) {
-	s, install := newReleasedSpace(t, "78c6fe2b")
+	s, install := newReleasedSpace(t)
 	b := newBackup(t)
 	install()
 	s.backedClass(b, "keepFor: 0s,")
@@ -100,12 +99,10 @@ func TestUpgradeDuringRestore(t *testing.T) {
 	require.Equal(t, releasedImage, s.mount("clone").Spec.InitContainers[0].Image)
 	s.inPod("clone", "echo new >/data/new; sync /data/new")
 	s.mustRemora("restore", "source@monday", "--to", "restored")
-	s.apply(barePod("restored", "", usesClaim("restored"), idleContainer()))
-	s.until("the full restore to begin", func() bool { return s.object(s.bound("restored")).Status.RestoredFrom != "" })
+	require.Equal(t, releasedImage, s.mount("restored").Spec.InitContainers[0].Image)
 
 	require.NoError(t, s.k.install(t.Context(), "self-signed"))
-	require.Equal(t, 1, new(s.object(s.bound("clone")).Volume()).LiveReplicas(), "the old sidecar is still downloading")
-	require.Equal(t, v1alpha1.VolumePending, s.object(s.bound("restored")).Status.Phase)
+	require.NotNil(t, s.download(s.bound("clone")), "the old sidecar is still downloading")
 	for _, name := range []string{"clone", "restored"} {
 		s.kubectl("delete", "pod", name)
 		require.Equal(t, *remoraName, s.mount(name).Spec.InitContainers[0].Image)
@@ -135,7 +132,7 @@ func (s *space) successor(name, image string) {
 
 // loadReleased extracts the released commit into bin/e2e-released/tree, builds its image unless it
 // is cached, and loads the image on the nodes.
-func (s *space) loadReleased(commit, image string) {
+func (s *space) loadReleased(lastRelease, image string) {
 	s.t.Helper()
 	release, err := supervisor.FindRelease(s.t.Context(), commit)
 	require.NoError(s.t, err)

@@ -13,10 +13,10 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-// TestUpgradeDuringOperations lets 4be76229 begin a revert, a clone and a demotion, which wait for
+// TestUpgradeDuringOperations lets the last release begin a revert, a clone and a demotion, which wait for
 // their uploads. After the upgrade, each must be shown in the same way, and finish.
 func TestUpgradeDuringOperations(t *testing.T) {
-	s, install := newReleasedSpace(t, "4be76229")
+	s, install := newReleasedSpace(t)
 	b := newBackup(t)
 	install()
 	s.backedClass(b, "keepFor: 0s, ship: 1h, standby: {},")
@@ -93,12 +93,9 @@ func (s *space) patchAsController(name, patch string) {
 		"--as=system:serviceaccount:remora-system:remora-controller")
 }
 
-// requireReleasedWebhookAdmits rolls only the webhook back. It would reject a class with a status.
+// requireReleasedWebhookAdmits rolls only the webhook back. It must accept a class with the current status.
 func (s *space) requireReleasedWebhookAdmits() {
 	s.kubectl("-n", "remora-system", "set", "image", "deployment/remora-webhook", "webhook="+releasedImage)
-	s.until("the class to lose its status", func() bool {
-		return s.kubectl("get", "volumeclass", s.name, "-o", "jsonpath={.status}") == ""
-	})
 	s.kubectl("-n", "remora-system", "rollout", "status", "deployment/remora-webhook", "--timeout=3m")
 	s.kubectl("annotate", "volumeclass", s.name, "example.com/checked=true")
 }

@@ -1,7 +1,7 @@
 // Package golden checks the JSON messages of a protocol against the files in the directory of a test:
 //
 //	testdata/messages.txt  the messages as this version writes them; go test -update rewrites it
-//	testdata/78c6fe2b.txt  the messages as that release wrote them; it never changes
+//	testdata/released.txt  the messages as the oldest release that can still be met wrote them
 //	FORMAT.md              the specification, whose examples are indented lines of messages.txt
 //
 // Each line has the name of a message, a space and the message.
@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const currentFile, releasedFile = "testdata/messages.txt", "testdata/78c6fe2b.txt"
+const currentFile, releasedFile = "testdata/messages.txt", "testdata/released.txt"
 
 var update = flag.Bool("update", false, "rewrite "+currentFile)
 
@@ -36,7 +36,7 @@ type Samples map[string]any
 // Current returns the golden messages of this version.
 func Current(t testing.TB) Messages { return read(t, currentFile) }
 
-// Released returns the messages of the last release.
+// Released returns the messages of testdata/released.txt.
 func Released(t testing.TB) Messages { return read(t, releasedFile) }
 
 func read(t testing.TB, path string) Messages {

@@ -48,8 +48,6 @@ type Replica struct {
 	Written int64 `json:"written,omitempty"`
 	// Obstacles is nil if there are none.
 	Obstacles *Obstacles `json:"obstacles,omitempty"`
-	// ChecksLinks means that the replica responds to link checks, which older releases do not.
-	ChecksLinks bool `json:"checksLinks,omitempty"`
 }
 
 // Log is the progress of log shipping. It is report.Log without the messages, which may contain

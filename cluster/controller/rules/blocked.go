@@ -142,7 +142,7 @@ func (s *State) Obstructed(o *v1alpha1.VolumeObject, m v1alpha1.Member) Diagnosi
 	d, r, disk := Diagnosis{Node: m.Node}, s.Replica(o, m), s.slowDisk(o, m.Node)
 	switch leader, link := s.failedLink(o, m.Node); {
 	case !working(r):
-	case link != nil && (r.ChecksLinks || r.Leader == ""):
+	case link != nil:
 		d.Cause, d.Text, d.Fix = CauseLinkFailed, "cannot be reached from node "+leader, linkFix(leader, m.Node)
 		if link.Inbound {
 			d.Fix += " (messages from " + m.Node + " still arrive)"

@@ -140,22 +140,6 @@ func TestKeyOutlivesColdDataThatCannotBePurged(t *testing.T) {
 	}
 }
 
-// TestLazyRestoreIsDegraded covers a volume whose only voter still downloads its content.
-func TestLazyRestoreIsDegraded(t *testing.T) {
-	w := newColdWorld(t)
-	o := w.Volumes[0]
-	for i, m := range o.Status.Members {
-		w.reports[m.Node] = replica(status.Syncing)
-		if i > 0 {
-			o.Status.Members[i].Role = v1alpha1.RoleLearner
-		}
-	}
-	require.NotContains(t, w.run(time.Minute), ReasonNoMajority)
-	require.Equal(t, v1alpha1.StateDegraded, o.State())
-	w.reports[o.Status.Members[0].Node] = replica(status.Offline)
-	require.Contains(t, w.run(time.Minute), ReasonNoMajority)
-}
-
 func TestATombstoneOfAnOlderReleaseGetsItsNamespaceLabel(t *testing.T) {
 	w := newWorld(t, 3)
 	deleted := w.Volumes[0].DeepCopy()

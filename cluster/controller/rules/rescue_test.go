@@ -104,12 +104,8 @@ func TestAHungDiskFailsItsPodOver(t *testing.T) {
 
 func TestAnUnreachableReplicaIsReplaced(t *testing.T) {
 	w := newWorld(t, 4)
-	lagging := replica(status.Syncing)
-	w.reports["n3"] = lagging
+	w.reports["n3"] = replica(status.Syncing)
 	w.lead("n1", health.Obstacles{Links: []health.FailedLink{{Node: "n3"}}})
-	require.NotContains(t, w.run(time.Hour), "CopyExchanged", "an older release responds to no link check")
-	lagging.ChecksLinks = true
-	w.reports["n3"] = lagging
 	require.NotContains(t, w.run(14*time.Minute), "CopyExchanged")
 	require.Contains(t, message(w.Volumes[0], v1alpha1.ConditionCopies), "n3 cannot be reached from node n1")
 	require.Contains(t, w.run(2*time.Minute), "CopyExchanged")

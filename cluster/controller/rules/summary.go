@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -174,20 +173,13 @@ func (s *State) Conditions(o *v1alpha1.VolumeObject) []metav1.Condition {
 }
 
 func (s *State) readyCondition(o *v1alpha1.VolumeObject) metav1.Condition {
-	if s.Majority(o) || s.commitsAlone(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
+	if s.Majority(o) || !new(o.Volume()).UsesReplicaGroup() && s.replicasInSync(o) == 1 {
 		if lines := s.describeBlockages(o); len(lines) > 0 {
 			return fails(v1alpha1.ConditionReady, ReasonBlocked, "%s", strings.Join(lines, "; ")+SeeDoctor)
 		}
 		return holds(v1alpha1.ConditionReady, "Majority")
 	}
 	return s.noQuorum(o)
-}
-
-// commitsAlone reports whether a volume's only voter accepts writes although it is not in sync. That
-// is the case while an older release downloads the content of a lazy restore.
-func (s *State) commitsAlone(o *v1alpha1.VolumeObject) bool {
-	voters := slices.DeleteFunc(slices.Clone(o.Status.Members), func(m v1alpha1.Member) bool { return !m.Votes() })
-	return len(voters) == 1 && o.Status.Cold.Bound() && s.Replica(o, voters[0]).State == status.Syncing
 }
 
 // lacksRunningMajority reports whether too few voters are running for any of them to get in sync.
@@ -230,9 +222,6 @@ func (p *summarizer) copiesCondition(o *v1alpha1.VolumeObject) metav1.Condition 
 		}
 		// Keep this wording: released versions of doctor search the message for "replica on NODE ".
 		lines = append(lines, "the replica on "+node+" "+why)
-	}
-	if len(lines) > 1 && p.commitsAlone(o) {
-		lines = append(lines, "until then, writes are acknowledged by only one replica")
 	}
 	switch want := o.Spec.Replicas; {
 	case len(lines) > 0:

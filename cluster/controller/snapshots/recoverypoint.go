@@ -97,7 +97,7 @@ func (c *coverage) lastProblemOf(o *v1alpha1.VolumeObject, recoveryPoint time.Ti
 		if seriesOf(s) == "" || s.Status.Message == "" || s.CreationTimestamp.Time.Before(newest) {
 			continue
 		}
-		switch reason := s.Status.EffectiveReason(); {
+		switch reason := s.Status.Reason; {
 		case s.Status.Phase == v1alpha1.SnapshotFailed && s.CreationTimestamp.After(recoveryPoint):
 			text, newest = s.Name+" has failed: "+s.Status.Message, s.CreationTimestamp.Time
 		case s.Status.Phase == v1alpha1.SnapshotUploading && (reason == v1alpha1.SnapshotBucketFull || reason == v1alpha1.SnapshotUploadDelayed):

@@ -24,7 +24,7 @@ import (
 func (r *runner) pruneIfFull(ctx context.Context, namespace, series string, made []*v1alpha1.Snapshot) {
 	key := namespace + "/" + series
 	i := slices.IndexFunc(made, func(s *v1alpha1.Snapshot) bool {
-		return s.Status.Phase == v1alpha1.SnapshotUploading && s.Status.EffectiveReason() == v1alpha1.SnapshotBucketFull
+		return s.Status.Phase == v1alpha1.SnapshotUploading && s.Status.Reason == v1alpha1.SnapshotBucketFull
 	})
 	if i < 0 {
 		r.pruned.Delete(key)

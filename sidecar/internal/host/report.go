@@ -171,7 +171,7 @@ func (rep *Reporter) Health() health.Process {
 		st := r.status()
 		p.Replicas = append(p.Replicas,
 			health.Replica{Hosted: rep.describe(r, st), Behind: st.Behind, Written: st.Written,
-				Format: newestFormat, Verdict: r.verdict.Load(), Obstacles: rep.obstacles(r), ChecksLinks: true})
+				Format: newestFormat, Verdict: r.verdict.Load(), Obstacles: rep.obstacles(r)})
 	}
 	if net := rep.peers.transport(); net != nil {
 		for node := range rep.cfg.Cluster.View().Keepers {

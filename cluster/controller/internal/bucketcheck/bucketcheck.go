@@ -69,7 +69,8 @@ type result struct {
 func AddLoops(set *loops.Set, cfg Config) {
 	r := &checker{Config: cfg}
 	loops.NewTrigger(set, bucketSettings).Poll("bucket-check", 1, checkEvery, r.checkBuckets)
-	loops.NewTrigger(set, statusWanted).Poll("class-status", 1, statusEvery, r.updateClasses)
+	always := func(*rules.State) map[allClasses]bool { return map[allClasses]bool{{}: true} }
+	loops.NewTrigger(set, always).Poll("class-status", 1, statusEvery, r.updateClasses)
 }
 
 var errLocalBucket = errors.New("the local bucket is unusable")

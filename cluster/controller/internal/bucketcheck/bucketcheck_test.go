@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -55,7 +54,7 @@ func TestTheStatusFollowsTheCheck(t *testing.T) {
 		bucket := v1alpha1.BucketSpec{URL: "s3://backups", Secret: "keys"}
 		r, class := newChecker(t, bucket), newClass()
 		reasons := func() (all []string) {
-			require.NoError(t, r.updateClasses(t.Context(), true))
+			require.NoError(t, r.updateClasses(t.Context(), allClasses{}))
 			require.NoError(t, r.Live.Get(t.Context(), client.ObjectKeyFromObject(class), class))
 			var typed v1alpha1.VolumeClass
 			require.NoError(t, runtime.DefaultUnstructuredConverter.FromUnstructured(class.Object, &typed))
@@ -77,15 +76,4 @@ func TestTheStatusFollowsTheCheck(t *testing.T) {
 		r.results.Store("backed", result{of: v1alpha1.BucketSpec{URL: "s3://former"}})
 		require.Contains(t, reasons(), "Ready=Unknown BucketNotChecked")
 	})
-}
-
-func TestClassesHaveNoStatusBesideAnotherRelease(t *testing.T) {
-	pod := func(component, image string) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app.kubernetes.io/name": "remora-" + component}},
-			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: component, Image: image}, {Name: "proxy", Image: "mesh"}}}}
-	}
-	s := &rules.State{OwnPods: []*corev1.Pod{pod("controller", "new"), pod("webhook", "new"), pod("keeper", "old")}}
-	require.Equal(t, map[bool]bool{true: true}, statusWanted(s))
-	s.OwnPods = append(s.OwnPods, pod("webhook", "old"))
-	require.Equal(t, map[bool]bool{false: true}, statusWanted(s))
 }

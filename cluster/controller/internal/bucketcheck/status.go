@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,24 +22,11 @@ import (
 // cache.
 const statusEvery = time.Second
 
-// statusWanted has one key: whether classes may have a status. Older controllers and webhooks reject
-// such a class, so classes have none unless all of these pods run the same image.
-func statusWanted(s *rules.State) map[bool]bool {
-	images := map[string]bool{}
-	for _, pod := range s.OwnPods {
-		component, ours := strings.CutPrefix(pod.Labels["app.kubernetes.io/name"], "remora-")
-		ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-		for _, c := range pod.Spec.Containers {
-			if ours && !ended && c.Name == component && (component == "controller" || component == "webhook") {
-				images[c.Image] = true
-			}
-		}
-	}
-	return map[bool]bool{len(images) <= 1: true}
-}
+// allClasses is the only key of the loop that calls updateClasses.
+type allClasses struct{}
 
-// updateClasses sets or removes the status of every class.
-func (r *checker) updateClasses(ctx context.Context, wanted bool) error {
+// updateClasses sets the status of every class.
+func (r *checker) updateClasses(ctx context.Context, _ allClasses) error {
 	list := &unstructured.UnstructuredList{}
 	list.SetAPIVersion(v1alpha1.APIVersion)
 	list.SetKind(v1alpha1.KindVolumeClass + "List")
@@ -49,10 +34,7 @@ func (r *checker) updateClasses(ctx context.Context, wanted bool) error {
 	r.Remaining.Reset()
 	for i := range list.Items {
 		class := list.Items[i].DeepCopy()
-		// Only the status shows where the data of a class is that has changed its bucket.
-		if b := rules.BucketOf(class); !wanted && !b.Leaving() && len(b.Status.Former) == 0 {
-			delete(class.Object, "status")
-		} else if invalid := r.setStatus(class); invalid != nil {
+		if invalid := r.setStatus(class); invalid != nil {
 			err = errors.Join(err, invalid)
 			continue
 		}

@@ -138,7 +138,7 @@ func (c *Config) isUploading(ctx context.Context, h pvc.SnapshotHandle) (bool, e
 	switch {
 	case o.Status.Phase == v1alpha1.SnapshotFailed:
 		return false, fmt.Errorf("the upload has failed; fix: take a new snapshot. Cause: %s", o.Status.Message)
-	case o.Status.Phase == v1alpha1.SnapshotUploading && o.Status.EffectiveReason() == v1alpha1.SnapshotBucketFull:
+	case o.Status.Phase == v1alpha1.SnapshotUploading && o.Status.Reason == v1alpha1.SnapshotBucketFull:
 		return true, errors.New(o.Status.Message)
 	}
 	return o.Status.Phase == v1alpha1.SnapshotUploading, client.IgnoreNotFound(err)
