@@ -7,8 +7,8 @@
 # Layers: each directory imports only itself and the layers below it (docs/architecture.md).
 
 base:
-  files: ["**/{api/v1alpha1,disk,telemetry,version,examples}/*.go",
-    "**/{api/v1alpha1,disk,internal}/*/*.go",
+  files: ["**/{api/v1alpha1,disk,telemetry,examples}/*.go",
+    "**/{api/v1alpha1,internal}/*/*.go", "!**/internal/{authority,block,buckettest,dev,faulty,replication}/*.go",
     "!**/{cmd,sidecar,remote,replication,cluster,controller,node,tiering,store}/internal/**.go", "!$test"]
   listMode: lax
   allow:
@@ -17,6 +17,11 @@ base:
     - github.com/remora-storage/remora/internal/
   deny:
     github.com/remora-storage/remora/: import of a higher layer
+    github.com/remora-storage/remora/internal/authority: import of a higher layer
+    github.com/remora-storage/remora/internal/cluster: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/replication: import of a higher layer
+    github.com/remora-storage/remora/internal/block: import of a higher layer
 
 volume:
   files: ["**/volume/*.go", "**/volume/*/*.go", "!$test"]
@@ -38,6 +43,10 @@ filesystem:
     - github.com/remora-storage/remora/telemetry
   deny:
     github.com/remora-storage/remora/: import of a higher layer
+    github.com/remora-storage/remora/internal/authority: import of a higher layer
+    github.com/remora-storage/remora/internal/cluster: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/replication: import of a higher layer
     go.etcd.io/: the file system does not depend on Raft
 
 webhook:
@@ -47,9 +56,10 @@ webhook:
     github.com/remora-storage/remora/e2e: import of a higher layer
     github.com/remora-storage/remora/hack: import of a higher layer
     github.com/remora-storage/remora/cmd: import of a higher layer
-    github.com/remora-storage/remora/dev: import of a higher layer
-    github.com/remora-storage/remora/cluster: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
+    github.com/remora-storage/remora/internal/replication: import of a higher layer
     github.com/remora-storage/remora/tiering: import of a higher layer
 
 tiering:
@@ -59,19 +69,21 @@ tiering:
     github.com/remora-storage/remora/e2e: import of a higher layer
     github.com/remora-storage/remora/hack: import of a higher layer
     github.com/remora-storage/remora/cmd: import of a higher layer
-    github.com/remora-storage/remora/dev: import of a higher layer
-    github.com/remora-storage/remora/cluster: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/cluster: import of a higher layer
     github.com/remora-storage/remora/sidecar: import of a higher layer
+    github.com/remora-storage/remora/internal/replication: import of a higher layer
 
 sidecar:
-  files: ["**/sidecar/*.go", "**/sidecar/*/*.go", "**/sidecar/*/*/*.go", "**/sidecar/*/*/*/*.go", "!$test"]
+  files: ["**/sidecar/*.go", "**/sidecar/*/*.go", "**/sidecar/*/*/*.go", "**/sidecar/*/*/*/*.go",
+    "**/sidecar/*/*/*/*/*.go", "**/internal/{authority,replication}/**.go", "!$test"]
   listMode: lax
   deny:
     github.com/remora-storage/remora/e2e: import of a higher layer
     github.com/remora-storage/remora/hack: import of a higher layer
     github.com/remora-storage/remora/cmd: import of a higher layer
-    github.com/remora-storage/remora/dev: import of a higher layer
-    github.com/remora-storage/remora/cluster: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/cluster: import of a higher layer
 
 cluster:
   files: ["**/cluster/*.go", "**/cluster/*/*.go", "**/cluster/*/*/*.go", "**/cluster/*/*/*/*.go",
@@ -81,7 +93,7 @@ cluster:
     github.com/remora-storage/remora/e2e: import of a higher layer
     github.com/remora-storage/remora/hack: import of a higher layer
     github.com/remora-storage/remora/cmd: import of a higher layer
-    github.com/remora-storage/remora/dev: import of a higher layer
+    github.com/remora-storage/remora/internal/dev: import of a higher layer
 
 dev:
   files: ["**/dev/*.go", "**/dev/process/*.go", "!$test"]
@@ -101,8 +113,8 @@ cmd:
 # Purity: the cores stay testable in simulation.
 
 no-kubernetes:
-  files: ["**/{cachefs,block,disk,telemetry}/*.go", "**/{cachefs,disk}/*/*.go",
-    "**/sidecar/{replication,session,status}/**.go",
+  files: ["**/{cachefs,block,disk,aio,failstop,faultfs,telemetry}/*.go", "**/cachefs/*/*.go",
+    "**/sidecar/{session,status}/**.go", "**/internal/replication/**.go",
     "**/tiering/{pack,catalogue,upload,restore,snapshot,browse,cold,ship,site,bucket}/*.go", "!$test"]
   listMode: lax
   deny:

@@ -100,15 +100,15 @@ export GORACE ?= atexit_sleep_ms=0
 
 # The commit that `remora version` prints when go build embeds no VCS information: in a linked
 # worktree, with -buildvcs=false, and in the image. Empty if git is unavailable.
-STAMP = $(addprefix -X github.com/remora-storage/remora/version.stamp=,$(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null))
+STAMP = $(addprefix -X github.com/remora-storage/remora/internal/version.stamp=,$(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null))
 
 # `make test` defers these packages, and the tests marked by internal/longtest, to `make test-long`.
 # The packages need a binary that takes minutes to build: a Kubernetes API server or an S3 gateway.
-BUILT := ./cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./e2e/gateway/with-bucket
+BUILT := ./internal/cluster/controller ./webhook/admission ./e2e/cluster/apiserver ./tiering/bucket/s3 ./e2e/gateway/with-bucket
 # It also defers the black-box tests.
 BLACKBOX = $(shell CGO_ENABLED=0 go run -trimpath ./e2e/testreport long blackbox)
 # The short tests of these packages run outside binaries, whose changes Go's test cache cannot detect.
-UNCACHED := ./cluster/node ./dev ./block ./e2e/bench ./e2e/conformance ./e2e/testreport \
+UNCACHED := ./internal/cluster/node ./internal/dev ./internal/block ./e2e/bench ./e2e/conformance ./e2e/testreport \
 	./examples ./hack/release ./sidecar/session/holder
 
 # The sizes at which CI and the nightly shards run the cluster tests, and the number of those shards.
@@ -199,7 +199,7 @@ test-built:
 
 # The packages of the data path, or with TURN every second one. They do not import client-go, whose
 # race build takes minutes. So would the growth test, which measures work and memory.
-RACED = $$(go list ./{block,cachefs,disk,sidecar,telemetry,tiering}/... | grep -v -e /bucket/s3 -e /internal/growth $(if $(TURN),| awk 'NR % 2 == $(TURN) % 2'))
+RACED = $$(go list ./{cachefs,disk,sidecar,telemetry,tiering}/... ./internal/{aio,authority,block,failstop,faultfs,faulty,heap,replication}/... | grep -v -e /bucket/s3 -e /internal/growth $(if $(TURN),| awk 'NR % 2 == $(TURN) % 2'))
 
 test-race: ## run the short tests of the data path with the race detector (TURN=)
 	@hack/scripts/need test
@@ -222,8 +222,8 @@ nightly-race:
 	$(MAKE) test-all RACE=-race TESTTIME=3h
 
 nightly-replication:
-	go test ./sidecar/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
-	go test ./sidecar/replication/journal ./sidecar/remote -count=1 -timeout 12h -args -seeds=100
+	go test ./internal/replication -count=1 -timeout 12h -args -seeds=12 -points=1000 -sim=30
+	go test ./internal/replication/journal ./sidecar/internal/remote -count=1 -timeout 12h -args -seeds=100
 
 nightly-sim:
 	$(MAKE) sim SEEDS=10000 FROM=$$(date +%s)
@@ -344,7 +344,7 @@ bench: ## benchmark a three-replica volume against a plain directory on the same
 	@[ -n '$(BENCH)' ] || bin/bench -against unsealed -only w1,w2,w4,w5 -json bin/bench-sealing.json
 
 crash: ## crash random workloads at POINTS crash points on a simulated disk (SEED= reproduces a run)
-	go test ./sidecar/replication -run '^TestCrashPoints(OfDevices|OfSnapshots)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
+	go test ./internal/replication -run '^TestCrashPoints(OfDevices|OfSnapshots)?$$' -v -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 	go test ./cachefs/store -run '^TestCrashWhileFrozen$$' -count=1 -timeout 24h -points $(POINTS) $(if $(SEED),-seed $(SEED))
 
 planted: ## inject known bugs into the code, one at a time, and verify that the tests detect each; replaces the local cluster
@@ -353,19 +353,19 @@ planted: ## inject known bugs into the code, one at a time, and verify that the 
 sim: ## simulate SEEDS replica groups with all fault types, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)$(SEED)' =~ ^[0-9]+$$ ]] || \
 		{ echo 'make sim: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want numbers, of seeds at least 1: make sim SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./sidecar/replication -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -sim $(SEEDS) -sim-from $(FROM) \
+	go test ./internal/replication -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -sim $(SEEDS) -sim-from $(FROM) \
 		$(if $(SEED),-sim-seed $(SEED)) $(if $(TWICE),-sim-twice)
 
 sim-cluster: ## simulate the control plane of SEEDS clusters with random user actions and faults, starting at seed FROM (SEED= replays one seed and prints its events; TWICE=1 checks determinism)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ && '$(SEED)' =~ ^([1-9][0-9]*)?$$ ]] || \
 		{ echo 'make sim-cluster: SEEDS=$(SEEDS) FROM=$(FROM) SEED=$(SEED): want whole numbers of at least 1: make sim-cluster SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./cluster/controller/internal/simulation -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
+	go test ./internal/cluster/controller/internal/simulation -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM) \
 		$(if $(SEED),-seed $(SEED)) $(if $(filter-out 0,$(TWICE)),-twice) $(ARGS)
 
 sim-standby: ## simulate SEEDS volumes with standbys at three sites, starting at seed FROM (SEEDS=1 prints the actions)
 	@[[ '$(SEEDS)' =~ ^[1-9][0-9]*$$ && '$(FROM)' =~ ^[1-9][0-9]*$$ ]] || \
 		{ echo 'make sim-standby: SEEDS=$(SEEDS) FROM=$(FROM): want whole numbers of at least 1: make sim-standby SEEDS=500 FROM=1' >&2; exit 2; }
-	go test ./cluster/controller/internal/standby -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM)
+	go test ./internal/cluster/controller/internal/standby -run '^TestSimulation$$' -vet=off -v -count=1 -timeout 24h -args -seeds $(SEEDS) -from $(FROM)
 
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test

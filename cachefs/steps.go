@@ -21,7 +21,7 @@ const (
 	chunksPerRecord = 512
 	// stepWindow is the work, in records, block operations and KiB of attributes, that steps may do before
 	// they wait for the preceding window to be applied. Two windows must stay below the backlog at which a
-	// slow store makes all writers wait (see replayBudget in sidecar/replication/apply).
+	// slow store makes all writers wait (see replayBudget in internal/replication/apply).
 	stepWindow = 1024
 	// scanStepBytes is how much one step may scan. A key counts as at least scanKeyBytes.
 	scanStepBytes = 1 << 20

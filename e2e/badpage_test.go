@@ -15,8 +15,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/e2e/internal/baddisk"
+	"github.com/remora-storage/remora/internal/authority"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/authority"
 )
 
 // badFile is a file of a replica, and what docs/operate/replication.md promises if some of its

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/authority"
 )
 
 // fixtures lists the kinds of stored data. Large content is unencrypted and repetitive, so that it compresses.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestBucketOutage checks that `remora status` reports a bucket outage only while it lasts. After

@@ -18,7 +18,7 @@ func TestPlantedFormatChanges(t *testing.T) {
 	const packs = "tiering/pack/frame.go"
 	for _, c := range []struct{ format, fixture, file, from, to string }{
 		{"disk directory", "files", "cachefs/diskdir/diskdir.go", "'D', 'I', 'S', 'K'", "'D', 'I', 'S', 'C'"},
-		{"journal", "files", "sidecar/replication/journal/frame.go", "0x464A4D52", "0x464A4D53"},
+		{"journal", "files", "internal/replication/journal/frame.go", "0x464A4D52", "0x464A4D53"},
 		{"record", "files", "cachefs/record/record.go", "'R', 'M', 'R', 'R'", "'R', 'M', 'R', 'S'"},
 		{"metadata", "files", "cachefs/meta/keys.go", "prefixXattr  = 0x07", "prefixXattr  = 0x05"},
 		{"seal", "files", "cachefs/seal/seal.go", "remora/v1/seal", "remora/v0/seal"},

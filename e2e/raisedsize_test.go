@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/authority"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/authority"
 )
 
 // TestRaisedVolumeSize checks that a new pod gets the size in its Volume object, even though the

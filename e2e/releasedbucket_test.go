@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // localBucket is an in-memory bucket for parallel tests, which cannot set environment variables.

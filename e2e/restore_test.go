@@ -18,8 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // restoreFixture is a stopped remora dev whose volume data-db-0 has one snapshot. The first pack

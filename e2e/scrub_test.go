@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
 	sidecar "github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestBucketScrub deletes one pack and corrupts another. Without any command, that must be reported, and

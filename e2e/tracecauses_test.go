@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/internal/faulty"
 )
 
 var (

@@ -100,7 +100,7 @@ func (s *peerProber) certificate(selfSigned bool, ends time.Duration, uris ...st
 	return text, pair
 }
 
-// frame encodes a frame as specified in sidecar/replication/transport/FORMAT.md.
+// frame encodes a frame as specified in internal/replication/transport/FORMAT.md.
 func frame(kind byte, group, from, to uint64, length int, body []byte) []byte {
 	le, table := binary.LittleEndian, crc32.MakeTable(crc32.Castagnoli)
 	b := make([]byte, 48)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestWarm prefetches a directory of a volume that is larger than its evictAbove, and then reads the

@@ -8,8 +8,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/replication/journal"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
 )
 
 // withCommand appends to err the command that resolves the error, if the sidecar's mode has such a

@@ -13,7 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/backoff"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
+	"github.com/remora-storage/remora/internal/replication/journal"
 	"github.com/remora-storage/remora/telemetry"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 

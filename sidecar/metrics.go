@@ -8,12 +8,12 @@ import (
 	semconv "go.opentelemetry.io/otel/semconv/v1.37.0"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/internal/membudget"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/host"
-	"github.com/remora-storage/remora/sidecar/remote"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/telemetry"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/internal/backup"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
-	"github.com/remora-storage/remora/sidecar/replication/recordlog"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )

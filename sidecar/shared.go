@@ -11,9 +11,9 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/backoff"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/sidecar/internal/host"
-	"github.com/remora-storage/remora/sidecar/remote"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 	transition "github.com/remora-storage/remora/volume"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 )
 
 func openForFormat(t *testing.T, fs disk.FS) *Dir {

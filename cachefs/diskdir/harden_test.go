@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 )
 
 // TestOpenMakesSuperblockDurable kills a process after it writes a replica's superblock but before

@@ -12,7 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/disk/aio"
+	"github.com/remora-storage/remora/internal/aio"
 	"github.com/remora-storage/remora/internal/diskload"
 	"github.com/remora-storage/remora/internal/sharedbuf"
 )

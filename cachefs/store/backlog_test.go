@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 )
 
 // TestBacklog checks that writes wait and reads continue while Pebble's flushes or compactions are

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 

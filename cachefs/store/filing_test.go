@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/cachefs/store/internal/sealfile"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 	"github.com/remora-storage/remora/internal/longtest"
 )
 

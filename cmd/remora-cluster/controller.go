@@ -11,12 +11,12 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
-	"github.com/remora-storage/remora/cluster/controller"
-	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
+	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/kubeconfig"
+	program "github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/telemetry"
-	program "github.com/remora-storage/remora/version"
 )
 
 // controllerCommand returns the command that the Deployment remora-controller runs.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
 	"github.com/remora-storage/remora/internal/plain"
-	program "github.com/remora-storage/remora/version"
+	program "github.com/remora-storage/remora/internal/version"
 )
 
 func main() {

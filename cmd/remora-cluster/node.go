@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node"
-	"github.com/remora-storage/remora/cluster/node/kube"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
+	"github.com/remora-storage/remora/internal/cluster/node"
+	"github.com/remora-storage/remora/internal/cluster/node/kube"
+	program "github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/telemetry"
-	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/volume/health"
 )
 

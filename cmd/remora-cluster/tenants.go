@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/internal/cluster/node"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

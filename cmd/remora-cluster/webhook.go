@@ -15,8 +15,8 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/internal/kubeconfig"
+	program "github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/telemetry"
-	program "github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/admission"
 )

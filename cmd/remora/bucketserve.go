@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/logflags"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/server"
-	"github.com/remora-storage/remora/version"
 )
 
 func bucketServeCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/internal/plain"
-	"github.com/remora-storage/remora/sidecar/replication/check"
+	"github.com/remora-storage/remora/internal/replication/check"
 )
 
 // errFindings makes `remora check` exit with status 1 after it has printed its findings.

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/ui"
-	"github.com/remora-storage/remora/dev"
 	"github.com/remora-storage/remora/examples"
+	"github.com/remora-storage/remora/internal/dev"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/webhook"
 )

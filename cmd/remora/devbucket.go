@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/connect"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
-	"github.com/remora-storage/remora/sidecar/replication/check"
+	"github.com/remora-storage/remora/internal/replication/check"
 )
 
 func dumpCommand() *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/internal/plain"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )

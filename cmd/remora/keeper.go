@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/keeper"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
+	"github.com/remora-storage/remora/internal/cluster/keeper"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
-	"github.com/remora-storage/remora/version"
 )
 
 // keeperCommand returns the command that the DaemonSet remora-keeper runs.

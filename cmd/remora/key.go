@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/tiering/inventory"

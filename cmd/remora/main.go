@@ -14,7 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
 	"github.com/remora-storage/remora/internal/plain"
-	"github.com/remora-storage/remora/version"
+	"github.com/remora-storage/remora/internal/version"
 )
 
 func main() {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/observe"
 	"github.com/remora-storage/remora/cmd/internal/ui"
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 )
 
 func observeCommands() (top, trace, ui *cobra.Command) {

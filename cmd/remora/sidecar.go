@@ -15,12 +15,12 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/logflags"
 	"github.com/remora-storage/remora/internal/fsgroup"
+	"github.com/remora-storage/remora/internal/heap"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/sidecar"
-	"github.com/remora-storage/remora/sidecar/heap"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/connect"
-	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

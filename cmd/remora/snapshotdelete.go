@@ -13,7 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/tiering/catalogue"

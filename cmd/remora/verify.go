@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 	"github.com/remora-storage/remora/internal/plain"
 )
 

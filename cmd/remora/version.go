@@ -14,10 +14,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal/sealfs"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/internal/replication/journal"
+	"github.com/remora-storage/remora/internal/replication/transport"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/tiering/pack"
-	"github.com/remora-storage/remora/version"
 )
 
 // format is an on-disk or wire format, with the versions that this binary reads and writes.

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/warm"
-	"github.com/remora-storage/remora/dev"
+	"github.com/remora-storage/remora/internal/dev"
 )
 
 func warmCommand() *cobra.Command {

@@ -23,7 +23,7 @@ func TestPlantedInCluster(t *testing.T) {
 	absolute, err := filepath.Abs(root)
 	require.NoError(t, err)
 	overlay := planted.Overlay(t, absolute, []planted.Edit{{
-		File: "sidecar/replication/journal/sync.go",
+		File: "internal/replication/journal/sync.go",
 		Old:  "if err = sync(spans[i], synced); err != nil {",
 		New:  "if err = error(nil); err != nil {",
 	}})

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 var coldTime = flag.Duration("cold-time", 0, "how long TestColdFiles keeps starting new batches")

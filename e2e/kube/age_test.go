@@ -31,10 +31,10 @@ const (
 // shortTimers shortens the periods that users cannot configure.
 func shortTimers() []planted.Edit {
 	return []planted.Edit{
-		{File: "cluster/node/internal/certificates/certificates.go", Old: "24 * time.Hour", New: "3 * time.Minute"},
+		{File: "internal/cluster/node/internal/certificates/certificates.go", Old: "24 * time.Hour", New: "3 * time.Minute"},
 		{File: "webhook/admission/selfsigned.go", Old: "90 * 24 * time.Hour", New: "3 * time.Minute"},
-		{File: "sidecar/replication/catchup/scrub.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
-		{File: "sidecar/replication/catchup/scrub.go", Old: "10 * time.Minute", New: "30 * time.Second"},
+		{File: "internal/replication/catchup/scrub.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
+		{File: "internal/replication/catchup/scrub.go", Old: "10 * time.Minute", New: "30 * time.Second"},
 		{File: "tiering/ship/shipper.go", Old: "cfg.BaseSegments, 720", New: "cfg.BaseSegments, 60"},
 		{File: "tiering/catalogue/sweep.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
 	}

@@ -23,8 +23,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/e2e/cluster/variant"
+	"github.com/remora-storage/remora/internal/cluster/controller"
 )
 
 // kube gives administrator access to the cluster under test.

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/volume/health"
 )
 

@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 )
 
 // lostAfter is the controller's --lost-after in these tests. The nodes of `make cluster` renew

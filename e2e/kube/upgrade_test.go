@@ -132,7 +132,7 @@ func (s *space) successor(name, image string) {
 
 // loadReleased extracts the released commit into bin/e2e-released/tree, builds its image unless it
 // is cached, and loads the image on the nodes.
-func (s *space) loadReleased(lastRelease, image string) {
+func (s *space) loadReleased(commit, image string) {
 	s.t.Helper()
 	release, err := supervisor.FindRelease(s.t.Context(), commit)
 	require.NoError(s.t, err)
@@ -142,12 +142,8 @@ func (s *space) loadReleased(lastRelease, image string) {
 	require.NoError(s.t, release.Extract(s.t.Context(), tree))
 	cache := filepath.Join(s.k.root, ".cache") // has the Debian packages of the image
 	require.NoError(s.t, errors.Join(os.MkdirAll(cache, 0o755), os.Symlink(cache, filepath.Join(tree, ".cache"))))
-	builder := "./hack/image/build"
-	if _, err := os.Stat(filepath.Join(tree, builder)); err != nil {
-		builder = "./manifests/image/build" // the image builder's path in older releases
-	}
 	archive, err := release.Cached(url.QueryEscape(image)+".tar", func(path string) error {
-		cmd := exec.CommandContext(s.t.Context(), "go", "run", builder, "-name", image, "-arch", runtime.GOARCH, "-o", path)
+		cmd := exec.CommandContext(s.t.Context(), "go", "run", "./hack/image/build", "-name", image, "-arch", runtime.GOARCH, "-o", path)
 		cmd.Dir = tree
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // TestDiskErrorsExt4 and TestDiskErrorsXFS make disk writes and flushes fail at random times. A

@@ -16,7 +16,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // TestFullBtrfs fills the data and metadata space of the btrfs below a volume with unrelated files.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/longtest"
-	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/check/checktest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // TestPowerCutsExt4 and TestPowerCutsXFS cut the power of a volume's disk at random points.

@@ -22,8 +22,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/check"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/check"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // TestBitRotExt4 and TestBitRotXFS corrupt bytes on the disk while the page cache holds the intact

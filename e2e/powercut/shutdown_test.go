@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/check/checktest"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/check/checktest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // TestShutdownExt4 and TestShutdownXFS make the kernel discard unflushed data at a random point of

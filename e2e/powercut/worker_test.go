@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 )
 
 // job configures a worker process, which runs a history in the role of a sidecar that may crash.

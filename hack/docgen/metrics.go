@@ -14,16 +14,16 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/remora-storage/remora/cluster/controller"
-	"github.com/remora-storage/remora/cluster/keeper"
-	"github.com/remora-storage/remora/cluster/node"
+	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/keeper"
+	"github.com/remora-storage/remora/internal/cluster/node"
+	"github.com/remora-storage/remora/internal/version"
 	"github.com/remora-storage/remora/sidecar"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/bucket/observed"
 	"github.com/remora-storage/remora/tiering/cold"
 	"github.com/remora-storage/remora/tiering/ship"
 	"github.com/remora-storage/remora/tiering/snapshot"
-	"github.com/remora-storage/remora/version"
 	"github.com/remora-storage/remora/webhook/admission"
 )
 

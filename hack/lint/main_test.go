@@ -43,9 +43,9 @@ func use(st *Status, o Other) int { return st.Revert + st.Move + st.Copies + o.R
 	_, err = new(types.Config).Check(module+"api/v1alpha1", files, []*ast.File{f}, info)
 	require.NoError(t, err)
 	for file, want := range map[string][]string{
-		"cluster/node/pvc.go":                          {"ClusterStatus.Revert", "ClusterStatus.Move"},
-		"cluster/controller/internal/revert/phases.go": {"ClusterStatus.Move"},
-		"cluster/controller/rules/moves.go":            {"ClusterStatus.Revert"},
+		"internal/cluster/node/pvc.go":                          {"ClusterStatus.Revert", "ClusterStatus.Move"},
+		"internal/cluster/controller/internal/revert/phases.go": {"ClusterStatus.Move"},
+		"internal/cluster/controller/rules/moves.go":            {"ClusterStatus.Revert"},
 	} {
 		var found []string
 		report := func(d analysis.Diagnostic) { found = append(found, strings.Fields(d.Message)[0]) }

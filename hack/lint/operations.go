@@ -26,14 +26,14 @@ func operations() []operation {
 	return []operation{
 		{"a revert",
 			[]string{"ClusterStatus.Revert", "ClusterStatus.Reverts", "VolumeObject.RevertTask", "VolumeObject.Reverts"},
-			[]string{"cluster/controller/internal/revert", "cluster/waiting/reverts.go", "cmd/internal/admin/snapshots/revert.go"}},
+			[]string{"internal/cluster/controller/internal/revert", "internal/cluster/waiting/reverts.go", "cmd/internal/admin/snapshots/revert.go"}},
 		{"a standby",
 			[]string{"ClusterStatus.Standby", "VolumeObject.IsStandby", "VolumeObject.StandbyLag"},
-			[]string{"cluster/controller/internal/standby", "cluster/waiting/standbys.go", "cmd/internal/admin/standbys"}},
+			[]string{"internal/cluster/controller/internal/standby", "internal/cluster/waiting/standbys.go", "cmd/internal/admin/standbys"}},
 		{"a clone or an import",
 			[]string{"ClusterStatus.Source"},
-			[]string{"cluster/controller/internal/datasource", "cluster/waiting/sources.go"}},
-		{"a move", []string{"ClusterStatus.Move"}, []string{"cluster/controller/rules/moves.go"}},
+			[]string{"internal/cluster/controller/internal/datasource", "internal/cluster/waiting/sources.go"}},
+		{"a move", []string{"ClusterStatus.Move"}, []string{"internal/cluster/controller/rules/moves.go"}},
 		{"a keeper's task",
 			[]string{"Volume.Revert", "Volume.Standby", "Volume.Reverting", "VolumeObject.AwaitsSource", "VolumeObject.ClonedOn"}, nil},
 	}

@@ -44,7 +44,7 @@ func TestVersions(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, version, r.version)
 		require.Len(t, r.commit, 40)
-		require.Equal(t, r.ldflags(), "-X github.com/remora-storage/remora/version.release="+version+" -X github.com/remora-storage/remora/version.stamp="+r.commit)
+		require.Equal(t, r.ldflags(), "-X github.com/remora-storage/remora/internal/version.release="+version+" -X github.com/remora-storage/remora/internal/version.stamp="+r.commit)
 	}
 	for _, version := range []string{"", "0.2.0", "v0.2", "v01.2.3", "v1.2.3-", "v1.2.3-01", "v1.2.3+build", "latest", "v1.2.3 "} {
 		_, err := newRelease(dir, version)

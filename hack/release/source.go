@@ -84,7 +84,7 @@ func (r release) name(rest string) string { return "remora-" + r.number() + rest
 
 // ldflags returns the linker flags that set the version and commit for `remora version`.
 func (r release) ldflags() string {
-	const variables = "-X github.com/remora-storage/remora/version."
+	const variables = "-X github.com/remora-storage/remora/internal/version."
 	stamp := r.commit
 	if len(r.changes) > 0 {
 		stamp += "-dirty"

@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/telemetry"
 )

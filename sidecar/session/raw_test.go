@@ -19,9 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	disks "github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/record"
+	disks "github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/sidecar/session"
 	mounts "github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"

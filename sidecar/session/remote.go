@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 	"github.com/remora-storage/remora/telemetry"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 )
 
 func lockRequest(op remote.Op, in *fuse.LkIn) *remote.Request {

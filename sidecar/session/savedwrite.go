@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/internal/sharedbuf"
-	"github.com/remora-storage/remora/sidecar/remote"
+	"github.com/remora-storage/remora/sidecar/internal/remote"
 )
 
 // A process that streams a file to a shared volume would wait for a commit after each write. With

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // TestOutage checks that an outage starts with the first failed request, and that a probe detects

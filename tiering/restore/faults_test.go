@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/disk/faultfs"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/internal/faultfs"
+	"github.com/remora-storage/remora/internal/faulty"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"

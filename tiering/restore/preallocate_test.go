@@ -12,7 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/internal/faulty"
 )
 
 // arenaWatcher counts the writes to an arena whose range was preallocated.

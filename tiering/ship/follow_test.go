@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/disk/faultfs"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/faultfs"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 	"github.com/remora-storage/remora/tiering/ship"
 	"github.com/remora-storage/remora/tiering/snapshot"
 )

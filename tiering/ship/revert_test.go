@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/replicationtest"
+	"github.com/remora-storage/remora/internal/replication/replicationtest"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/restore"

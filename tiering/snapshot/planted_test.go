@@ -26,7 +26,7 @@ func TestPlantedBugs(t *testing.T) {
 			"s.Freezer.frozen.parkOld(a)", ""},
 		{"T1 a matching checksum alone is trusted", store + " -run TestFrozenBlockOfTheSameChecksum",
 			store + "frozenstate.go", "inArena.Without(changed)", "inArena.Or(inArena.And(changed))"},
-		{"T1 the undo log is not synced", "../../sidecar/replication -run TestCrashPointsOfSnapshots -points 10000",
+		{"T1 the undo log is not synced", "../../internal/replication -run TestCrashPointsOfSnapshots -points 10000",
 			store + "undolog.go", "err := l.file.SyncData()", "err := error(nil)"},
 		{"T1 the origin is released while a frozen state needs it",
 			sim, "../cold/origin.go", " || len(s.Freezer.Frozen()) > 0", ""},

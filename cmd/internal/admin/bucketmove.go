@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/remora-storage/remora/cluster/controller"
-	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/cluster/waiting"
+	"github.com/remora-storage/remora/internal/cluster/waiting"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

@@ -3,8 +3,8 @@ package admin
 import (
 	"fmt"
 
-	"github.com/remora-storage/remora/cluster/controller/rules"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

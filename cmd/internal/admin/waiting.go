@@ -18,9 +18,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/claims"
-	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/waiting"
+	"github.com/remora-storage/remora/internal/cluster/controller/claims"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/waiting"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"

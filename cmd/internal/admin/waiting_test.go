@@ -9,9 +9,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
-	"github.com/remora-storage/remora/cluster/controller/claims"
-	"github.com/remora-storage/remora/cluster/controller/rules"
-	"github.com/remora-storage/remora/cluster/waiting"
+	"github.com/remora-storage/remora/internal/cluster/controller/claims"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/waiting"
 )
 
 // TestReconnectionsAreReadFromRemorasNamespace checks that a tenant's event cannot hide an

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/remora-storage/remora/cluster/node/host"
+	"github.com/remora-storage/remora/internal/cluster/node/host"
 	"github.com/remora-storage/remora/internal/membudget"
 )
 

@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/cluster/controller"
 	"github.com/remora-storage/remora/cmd/internal/progress"
+	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/internal/finding"
 )
 

@@ -23,10 +23,10 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/heap"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/sidecar/heap"
-	"github.com/remora-storage/remora/sidecar/replication"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/internal/replication"
+	"github.com/remora-storage/remora/internal/replication/transport"
 )
 
 // member is a replica together with the disk, keys and transport that a sidecar would provide.

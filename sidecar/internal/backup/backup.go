@@ -22,10 +22,10 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/authority"
+	"github.com/remora-storage/remora/internal/authority"
+	"github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/sidecar/internal/binding"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
 	"github.com/remora-storage/remora/sidecar/internal/disks"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/internal/replication"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/scrub"

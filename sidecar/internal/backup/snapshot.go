@@ -10,7 +10,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication"
+	"github.com/remora-storage/remora/internal/replication"
 	"github.com/remora-storage/remora/sidecar/session"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/bucket"

@@ -12,8 +12,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/sidecar/podsocket"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
 // Cache holds the latest view from the node plugin. While the plugin is unavailable, that view

@@ -20,8 +20,8 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/replication"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
-	"github.com/remora-storage/remora/sidecar/replication"
 )
 
 // Config configures a Set.

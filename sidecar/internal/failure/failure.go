@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/block"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/disk"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
-	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/internal/block"
+	"github.com/remora-storage/remora/internal/replication/journal"
+	"github.com/remora-storage/remora/internal/replication/local"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 

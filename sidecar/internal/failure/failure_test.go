@@ -8,8 +8,8 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
-	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/internal/replication/journal"
+	"github.com/remora-storage/remora/internal/replication/local"
 )
 
 // TestCorruptExcludesIntactData checks that data of another format version or tenant does not count

@@ -12,13 +12,13 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/replication"
+	"github.com/remora-storage/remora/internal/replication/members"
+	"github.com/remora-storage/remora/internal/replication/transport"
+	"github.com/remora-storage/remora/internal/replication/wire"
 	"github.com/remora-storage/remora/sidecar/internal/disks"
 	"github.com/remora-storage/remora/sidecar/internal/failure"
 	"github.com/remora-storage/remora/sidecar/internal/keyfile"
-	"github.com/remora-storage/remora/sidecar/replication"
-	"github.com/remora-storage/remora/sidecar/replication/members"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
-	"github.com/remora-storage/remora/sidecar/replication/wire"
 	"github.com/remora-storage/remora/telemetry"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
+	"github.com/remora-storage/remora/internal/replication"
 	"github.com/remora-storage/remora/sidecar/podsocket"
-	"github.com/remora-storage/remora/sidecar/replication"
 	"github.com/remora-storage/remora/volume/health"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/internal/identity"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/sidecar/internal/clusterview"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
 )
 
 // network carries frames between the tenant's sidecars and keepers.

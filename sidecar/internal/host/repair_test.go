@@ -12,8 +12,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/store"
-	"github.com/remora-storage/remora/sidecar/replication/journal"
-	"github.com/remora-storage/remora/sidecar/replication/local"
+	"github.com/remora-storage/remora/internal/replication/journal"
+	"github.com/remora-storage/remora/internal/replication/local"
 )
 
 // stop makes the host's fake replica fail with err.

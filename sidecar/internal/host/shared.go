@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	transition "github.com/remora-storage/remora/volume"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
-	"github.com/remora-storage/remora/sidecar/replication/transport"
+	"github.com/remora-storage/remora/internal/replication/transport"
 	"github.com/remora-storage/remora/volume/health"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 )
 
 // diskResponse is the response to the "disk" operation.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 )
 
 // State is the progress of a mount's FUSE INIT negotiation.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 )
 
 // A raw disk cannot be remounted, because containers keep its device for the life of their pod. If its connection

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 )
 
 // Kind is the type of an Event.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/remora-storage/remora/block"
+	"github.com/remora-storage/remora/internal/block"
 )
 
 // maxLine limits the length of a protocol line. INIT and its reply are each less than 200 bytes.

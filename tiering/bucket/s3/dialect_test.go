@@ -13,9 +13,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/buckettest"
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/buckettest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // handlerTransport serves requests in memory, so that tests can use the real host names.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
 )
 
 // issuer mocks STS, the Pod Identity agent, IMDSv2 and the GKE metadata server, in memory.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/remora-storage/remora/e2e/cluster/binaries"
 	"github.com/remora-storage/remora/e2e/gateway"
-	"github.com/remora-storage/remora/tiering/bucket/buckettest"
-	"github.com/remora-storage/remora/tiering/bucket/faulty"
+	"github.com/remora-storage/remora/internal/buckettest"
+	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 	"github.com/stretchr/testify/require"
 
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/buckettest"
+	"github.com/remora-storage/remora/internal/faultfs"
 	"github.com/remora-storage/remora/tiering/bucket"
-	"github.com/remora-storage/remora/tiering/bucket/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket/dir"
 	"github.com/remora-storage/remora/tiering/bucket/s3"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
-	"github.com/remora-storage/remora/disk/faultfs"
+	"github.com/remora-storage/remora/internal/faultfs"
 )
 
 const (

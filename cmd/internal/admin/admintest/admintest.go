@@ -23,7 +23,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/tiering/browse"
 
 	"github.com/remora-storage/remora/volume/pvc"

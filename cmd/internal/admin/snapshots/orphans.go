@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cluster/controller/orphans"
 	"github.com/remora-storage/remora/cmd/internal/admin"
+	"github.com/remora-storage/remora/internal/cluster/controller/orphans"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume"
 )

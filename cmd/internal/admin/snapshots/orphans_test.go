@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/cluster/controller/orphans"
+	"github.com/remora-storage/remora/internal/cluster/controller/orphans"
 	"github.com/remora-storage/remora/tiering/inventory"
 )
 
