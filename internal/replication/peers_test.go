@@ -413,7 +413,8 @@ func (c *trio) agree() {
 	var last record.Index
 	for _, n := range c.nodes {
 		if n.group != nil {
-			last = max(last, n.group.Status().Committed)
+			st := n.group.Status() // a sync can return before the owner's slower disk has the record
+			last = max(last, st.Committed, record.Index(st.Group.Commit))
 		}
 	}
 	var want map[string]string
