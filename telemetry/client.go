@@ -63,8 +63,8 @@ func (e *certificateError) Unwrap() error { return e.err }
 
 func isPEM(value string) bool { return strings.HasPrefix(strings.TrimSpace(value), "-----BEGIN ") }
 
-// readPEM returns value if it is PEM text. Otherwise it reads the file named by value, which may have
-// a byte order mark.
+// readPEM returns value if it is PEM text. Otherwise it returns the PEM blocks of the file named by
+// value, which may have a byte order mark.
 func readPEM(variable, value string) ([]byte, error) {
 	if isPEM(value) {
 		return []byte(value), nil
@@ -73,13 +73,17 @@ func readPEM(variable, value string) ([]byte, error) {
 	if err == nil {
 		data, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	}
-	if block, _ := pem.Decode(data); err == nil && block == nil {
-		err = fmt.Errorf("%s is not a PEM file: it has no block that starts with -----BEGIN", value)
+	var blocks []byte
+	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
+		blocks = append(blocks, pem.EncodeToMemory(block)...)
+	}
+	if err == nil && blocks == nil {
+		err = fmt.Errorf("%s is not a PEM file: it has no block from -----BEGIN to -----END", value)
 	}
 	if err != nil {
 		return nil, &certificateError{variable, err}
 	}
-	return data, nil
+	return blocks, nil
 }
 
 // protocolMismatchError reports that the endpoint serves a different protocol than the one that the

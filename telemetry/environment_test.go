@@ -101,10 +101,11 @@ func TestForChild(t *testing.T) {
 
 func TestForPods(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(file, []byte("-----BEGIN CERTIFICATE-----\n"), 0o600))
+	const block = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n"
+	require.NoError(t, os.WriteFile(file, []byte(block), 0o600))
 	env, err := telemetry.ForPods("https://o:4318", []string{otlp + "CERTIFICATE=" + file, otlp + "HEADERS=a=1"})
 	require.NoError(t, err)
-	require.Equal(t, []string{otlp + "CERTIFICATE=-----BEGIN CERTIFICATE-----\n", otlp + "HEADERS=a=1"}, env)
+	require.Equal(t, []string{otlp + "CERTIFICATE=" + block, otlp + "HEADERS=a=1"}, env)
 	_, err = telemetry.ForPods("nowhere", []string{"PATH=/", "x", otlp + "ENDPOINT=http://h", otlp + "TIMEOUT=soon", otlp + "CLIENT_KEY=/none"})
 	for _, wantText := range []string{"PATH: not a supported sidecar variable", "x: not a supported sidecar variable", otlp + "ENDPOINT: not a supported sidecar variable", "use milliseconds", "/none: no such file", `"nowhere" has no known scheme`} {
 		require.ErrorContains(t, err, wantText)

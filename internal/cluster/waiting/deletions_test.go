@@ -24,6 +24,9 @@ func TestHeldDeletions(t *testing.T) {
 	}
 	snapshot := func(w *world, message string) {
 		o := &v1alpha1.Snapshot{ObjectMeta: w.meta("monday"), Status: v1alpha1.SnapshotStatus{Message: message}}
+		if message != "" {
+			o.Status.Reason = v1alpha1.SnapshotDeletionPending
+		}
 		o.Annotations[v1alpha1.AnnotationDeleteData] = "true"
 		w.Snapshots = append(w.Snapshots, o)
 	}
