@@ -47,13 +47,14 @@ func crowdedTrio(t *testing.T, crowded uint64, pause *sync.Mutex) *trio {
 // smallRecord is too small to be placed in the arena when it is appended.
 const smallRecord = 64 << 10
 
-// writeRecords writes 24 MiB in small records, as a mount does, and counts the bytes.
+// writeRecords writes 24 MiB in small records, as a mount does, and counts the bytes. It leaves gaps,
+// because a stream would be placed.
 func (n *node) writeRecords(written *atomic.Int64) error {
 	caller := &cachefs.Caller{}
 	file, err := n.fs1.Create(caller, meta.Root, "file", cachefs.Node{Mode: syscall.S_IFREG | 0o600})
 	for data := make([]byte, smallRecord); err == nil && written.Load() < 24<<20; written.Add(smallRecord) {
 		if err = n.fs1.Admit(); err == nil {
-			_, err = n.fs1.Write(caller, file.Ino, uint64(written.Load()), data, false)
+			_, err = n.fs1.Write(caller, file.Ino, 2*uint64(written.Load()), data, false)
 		}
 	}
 	if err != nil {

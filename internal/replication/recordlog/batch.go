@@ -98,14 +98,15 @@ func (b *batch) record(n record.Name, index uint64) error {
 	if err != nil {
 		return err
 	}
-	if len(it.Placed) > 0 || b.bytes+piece.Bytes() > journal.BatchBytes {
+	large := len(it.Placed) > 0 && b.log.IsLarge(it.Record.DataBytes())
+	if large || b.bytes+piece.Bytes() > journal.BatchBytes {
 		if err := b.flush(); err != nil {
 			return err
 		}
 	}
 	b.fresh = append(b.fresh, numbered{it, index, len(b.pieces)})
 	b.pieces, b.bytes = append(b.pieces, piece), b.bytes+piece.Bytes()
-	if len(it.Placed) > 0 { // flush this frame alone, because the placer needs its end position
+	if large { // flush this frame alone, because the placer needs its end position
 		return b.flush()
 	}
 	return nil

@@ -78,6 +78,7 @@ func (l *Log) Propose() (unsynced bool) {
 	if l.core == nil || l.replica.Err() != nil {
 		return false
 	}
+	l.placer.beginCommit()
 	l.core.EndBatch()
 	l.process()
 	return len(l.writer.unsynced) > 0

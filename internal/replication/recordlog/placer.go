@@ -36,7 +36,8 @@ type placer struct {
 	mu            sync.Mutex                    // acquired after Log.mu
 	unmarked      map[record.BlobID]journal.LSN // end positions of frames that no sync mark may cover yet
 	placedAt      map[record.BlobID]uint64      // last index that placed content in each blob
-	durableCommit uint64                        // the commit index that is durable in the journal
+	stream        stream
+	durableCommit uint64 // the commit index that is durable in the journal
 }
 
 // storeError is a failure of the store that stops the replica.
@@ -49,13 +50,31 @@ func (l *Log) IsLarge(bytes int) bool { return l.placer.takes(bytes) }
 
 func (p *placer) takes(bytes int) bool { return p.least >= 0 && int64(bytes) >= p.least }
 
+// wants reports whether a write to fresh blocks is large, or continues a stream that has become large.
+func (p *placer) wants(o *record.BlockOp) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.takes(len(o.Data)) {
+		p.stream = stream{}
+		return true
+	}
+	return p.takes(int(p.stream.add(o)))
+}
+
+// beginCommit records that a commit is about to sync the writes so far.
+func (p *placer) beginCommit() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stream.committed(p.least / 2)
+}
+
 // place writes the large new content of a record to the arena, and returns the placements for its
 // payload frame.
 func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 	var placed []store.Placement
 	for i := range it.Record.Ops {
 		o := &it.Record.Ops[i]
-		if !o.Fresh || !p.takes(len(o.Data)) || p.replica.ReplacingState() || p.paused.Load() {
+		if !o.Fresh || !p.wants(o) || p.replica.ReplacingState() || p.paused.Load() {
 			continue
 		}
 		slot, err := p.replica.Store().Filler.Place(o, it.Record.Buffer)
