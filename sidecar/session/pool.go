@@ -37,7 +37,7 @@ const (
 // request therefore goes to a sleeping thread with cold caches instead of one that has just
 // finished. (With 4 jobs of write and fsync, 8 workers use 50% more CPU time than 2 or 4.) The pool
 // keeps one worker per CPU, adds more only while requests wait for a disk, and parks the extra
-// workers afterwards.
+// workers afterwards. For a single caller, it keeps only one (serial.go).
 //
 // An fsync, or a change that the log has not admitted yet, blocks for as long as quorum is lost,
 // and a request for cold data for as long as the bucket is unavailable. There may be hundreds of
@@ -47,10 +47,12 @@ const (
 // this cost.
 type pool struct {
 	base    int32        // number of workers that are never parked
+	polls   bool         // serial callers are detected
 	most    int32        // maxWorkers, or fewer if memory is short
 	waiting atomic.Int32 // number of workers waiting for a request
 	active  atomic.Int32 // number of workers that are not parked; modified under mu
 	served  atomic.Uint64
+	serial  serialCaller
 
 	mu     sync.Mutex
 	all    []*worker
@@ -68,13 +70,23 @@ type pool struct {
 // adds one or schedules a check.
 func (s *Session) onRequest(in []byte) {
 	c := &s.pool
+	if c.polls {
+		c.serial.observe(in, s.hasQueue)
+	}
 	if c.waiting.Add(-1) > 0 {
 		return
 	}
-	if (c.active.Load() < c.base || s.waits(in)) && s.grow() {
-		return
+	if c.serial.active() || c.active.Load() >= c.base && !s.waits(in) || !s.grow() {
+		s.watch(stuckAfter)
 	}
-	s.watch(stuckAfter)
+}
+
+// unparked returns the number of workers that are not parked when they have nothing to do.
+func (c *pool) unparked() int32 {
+	if c.serial.active() {
+		return 1
+	}
+	return c.base
 }
 
 // trimReplyBuffer frees the pages that earlier reads have touched in the reply buffer of a pool's worker, if it
@@ -198,12 +210,12 @@ func (s *Session) lendFrom(n int, w *worker) bool {
 func (s *Session) awaitTurn(w *worker) bool {
 	c := &s.pool
 	c.served.Add(1)
-	if c.active.Load() <= c.base {
+	if c.active.Load() <= c.unparked() {
 		c.waiting.Add(1)
 		return true
 	}
 	c.mu.Lock()
-	if c.active.Load() <= c.base || c.waiting.Load() == 0 {
+	if c.active.Load() <= c.unparked() || c.waiting.Load() == 0 {
 		c.waiting.Add(1)
 		c.mu.Unlock()
 		return true

@@ -241,6 +241,7 @@ func Start(cfg Config, fs *cachefs.FS) (_ *Session, err error) {
 		return nil, err
 	}
 	s.pool.base, s.pool.timer = min(baseWorkers(), s.pool.most), time.AfterFunc(time.Hour, s.checkStuck)
+	s.pool.polls = cpus > 1 && fs != nil && cfg.disk() == nil && !cfg.SyncWrites
 	if s.remote != nil {
 		if err := s.startRemote(); err != nil {
 			return nil, err

@@ -91,6 +91,7 @@ func (w *worker) loop() {
 // next reads the next request into w.in, unless w.in already holds a leftover request.
 func (w *worker) next() (err error) {
 	if w.resent, w.leftover = w.leftover, false; !w.resent {
+		w.s.pollForRequest()
 		w.size, err = w.s.read(w.in.b)
 	}
 	return err
