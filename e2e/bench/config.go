@@ -77,7 +77,7 @@ func parse(args []string) (Config, error) {
 	flags.DurationVar(&cfg.Disk.Latency, "disk-latency", 0, "latency of each request to an emulated disk, such as 4ms")
 	diskMiBs := flags.Int64("disk-mibs", 0, "bandwidth of each emulated disk in MiB/s; 0 means no limit")
 	flags.BoolVar(&cfg.Isolated, "isolated", false, "internal: the process runs in its own namespaces")
-	only := flags.String("only", "", "comma-separated workloads to run: "+strings.Join(names(), ","))
+	only := flags.String("only", "", "comma-separated workloads to run, or apps for all app-*: "+strings.Join(names(), ","))
 	flags.BoolVar(&cfg.All, "all", false, "also run the workloads that are skipped by default")
 	flags.IntVar(&cfg.Rounds, "rounds", 3, "number of measurements of each workload on each side")
 	seconds := flags.Float64("seconds", 4, "duration of each timed measurement, as a number of seconds; at least 1")
@@ -101,7 +101,7 @@ func parse(args []string) (Config, error) {
 		cfg.Replicas = 3
 	}
 	if *only != "" {
-		cfg.Only = strings.Split(*only, ",")
+		cfg.Only = expandGroups(strings.Split(*only, ","))
 	} else if cfg.Against == "bare" {
 		cfg.Only = []string{"replication"} // the only workload that the bare baseline supports
 	}

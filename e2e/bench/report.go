@@ -89,6 +89,7 @@ func (r *Report) finish() {
 			}
 		}
 	}
+	r.addApplicationsMean()
 }
 
 // compare sets the ratio of the medians and the range of the per-round ratios.
@@ -251,6 +252,8 @@ func number(v *float64) string {
 		return ""
 	case *v >= 100:
 		return strconv.FormatFloat(*v, 'f', 0, 64)
+	case *v < 10:
+		return strconv.FormatFloat(*v, 'f', 2, 64)
 	}
 	return strconv.FormatFloat(*v, 'f', 1, 64)
 }

@@ -12,7 +12,7 @@ type workload struct {
 	extra bool
 	// latency workloads are the default on emulated hardware, and the others are the default without it.
 	latency bool
-	// startsServer means that measure calls bench.measureCold once its server is running.
+	// startsServer means that measure prepares the caches and starts the delays itself, as with bench.measureCold.
 	startsServer bool
 	// warm requests a discarded warm-up run before each measurement; see bench.measure.
 	warm bool
@@ -48,7 +48,7 @@ type row struct {
 // workloads returns all workloads. Their sizes are chosen so that the default set takes less
 // than ten minutes.
 func workloads() []workload {
-	return slices.Concat(writes(), replication(), reads(), sizes(), metadata(), databases(), trees(), latencyWorkloads())
+	return slices.Concat(writes(), replication(), reads(), sizes(), metadata(), databases(), trees(), latencyWorkloads(), applications())
 }
 
 func writes() []workload {
