@@ -24,6 +24,9 @@ const shippedStorageClass = "remora"
 // shippedSharedClass is the StorageClass that they define for ReadWriteMany claims.
 const shippedSharedClass = "remora-shared"
 
+// shippedBlockClass is the StorageClass that they define for block-backed volumes.
+const shippedBlockClass = "remora-block"
+
 // decodeInto decodes a node, and reports whether that succeeded. Invalid claims and StorageClasses
 // are left for Kubernetes to reject.
 func decodeInto[T any](n *yaml.Node, into *T) bool {

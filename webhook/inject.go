@@ -75,6 +75,7 @@ type Result struct {
 func Inject(files []File, o Options) (Result, error) {
 	in := injector{options: o, classes: spec.Classes{}, result: Result{Files: slices.Clone(files)}, claimObjects: map[string]*yaml.Node{}, usersOfClaim: map[string][]object{}}
 	in.storageClasses = map[string]storagev1.StorageClass{shippedStorageClass: {Provisioner: pvc.Driver},
+		shippedBlockClass:  {Provisioner: pvc.Driver, Parameters: map[string]string{spec.AttrMode: string(spec.ModeBlock)}},
 		shippedSharedClass: {Provisioner: pvc.Driver, Parameters: map[string]string{spec.ParameterSharing: spec.SharingCluster}}}
 	_, in.hasDefault = o.Classes[spec.DefaultClass]
 	maps.Copy(in.classes, o.Classes)

@@ -198,6 +198,13 @@ func TestSharedStorageClass(t *testing.T) {
 	}
 }
 
+func TestBlockStorageClass(t *testing.T) {
+	const id = "StorageClass /remora-block"
+	text := readTemplate(t, "claims.yaml")
+	require.Equal(t, map[string]any{"mode": "block"}, render(t, text, nil)[id]["parameters"])
+	require.NotContains(t, render(t, text, node{"blockVolumes": false}), id)
+}
+
 func TestKeeperValues(t *testing.T) {
 	given := map[string]any{"keeperServiceAccountAnnotations": map[string]any{"role": "r"},
 		"keeperEnv": []any{map[string]any{"name": "A", "value": "b"}}, "keeperProxy": map[string]any{"NO_PROXY": "a,b"}}

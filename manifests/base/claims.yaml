@@ -21,9 +21,18 @@ allowVolumeExpansion: true
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
+metadata: {name: remora-block, labels: {app.kubernetes.io/component: copies}}
+provisioner: csi.remora.dev
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
+allowVolumeExpansion: true
+parameters: {"mode":"block"}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
 metadata: {name: remora-shared, labels: {app.kubernetes.io/component: copies}}
 provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 allowVolumeExpansion: true
-parameters: {sharing: cluster}
+parameters: {"sharing":"cluster"}

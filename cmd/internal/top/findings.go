@@ -13,7 +13,7 @@ import (
 
 // Finding describes a problem with a volume.
 type Finding struct {
-	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang, cpu_limit or peer_silent
+	Cause string `json:"cause"`          // a value of remora.waited_for, or full, hang, cpu_limit, peer_silent or small_files
 	Node  string `json:"node,omitempty"` // node of the affected peer
 	Text  string `json:"text"`
 }
@@ -23,7 +23,12 @@ const (
 	slowBucket = 15
 	// stallThreshold is the time after which a request counts as hung, or a peer as silent.
 	stallThreshold = time.Second
+	// manyNames is the number of files and directories per second that makes a small-file workload.
+	manyNames = 500
 )
+
+// SmallFiles is the cause of the finding that suggests a block-backed volume.
+const SmallFiles = "small_files"
 
 // Slow is the latency above which a request or a peer's response can cause a finding.
 const Slow = time.Microsecond << slowBucket
@@ -74,7 +79,21 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 			all = append(all, f)
 		}
 	}
+	if names := v.rateOf("create", "mkdir", "unlink", "rmdir"); len(all) == 0 && names >= manyNames && v.rateOf("fsync") < names/10 {
+		all = append(all, Finding{Cause: SmallFiles, Text: fmt.Sprintf("%.0f files are created or removed per second, and few "+
+			"are synced: if only one pod uses the volume, that is faster on the StorageClass remora-block", names)})
+	}
 	return all
+}
+
+// rateOf returns the requests per second of the given operations.
+func (v Volume) rateOf(ops ...string) (sum float64) {
+	for _, op := range v.Ops {
+		if slices.Contains(ops, op.Op) {
+			sum += op.PerSecond
+		}
+	}
+	return sum
 }
 
 func (p Peer) finding(v Volume) (f Finding, found bool) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -170,4 +171,26 @@ func TestAHangNamesTheBucket(t *testing.T) {
 		require.Contains(t, r.String(), "! a request hangs: read, for 13s; reads wait for the bucket\n")
 		return err
 	}))
+}
+
+func TestSmallFilesSuggestABlockBackedVolume(t *testing.T) {
+	for name, c := range map[string]struct {
+		each              time.Duration
+		synced, suggested bool
+	}{
+		"a build":      {time.Millisecond, false, true},
+		"a mail queue": {time.Millisecond, true, false},
+		"a few files":  {10 * time.Millisecond, false, false},
+	} {
+		p := new(pods).start(t)
+		for range 1000 {
+			p.begin(telemetry.OpCreate).End(0)
+			if p.now += int64(c.each); c.synced {
+				p.begin(telemetry.OpFsync).End(0)
+			}
+		}
+		r, err := (&top.Top{Sidecars: p}).Sample(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, c.suggested, strings.Contains(r.String(), "remora-block"), name)
+	}
 }

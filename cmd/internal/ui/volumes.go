@@ -122,7 +122,9 @@ func (v *volume) addWarnings() {
 		v.Warnings = append(v.Warnings, "the volume is "+v.State)
 	}
 	for _, f := range v.Now.Findings {
-		v.Warnings = append(v.Warnings, f.Text)
+		if f.Cause != top.SmallFiles { // advice, which does not make a volume unhealthy
+			v.Warnings = append(v.Warnings, f.Text)
+		}
 	}
 	for _, r := range v.ReplicaRows {
 		if r.Node == "" {

@@ -122,7 +122,7 @@ name ends in a hash of its disk's path. */}}
     {{- fail "localBucket needs the namespace remora-bucket for itself; fix: install Remora in remora-system" }}
   {{- else if hasKey ($.Values.classes | default dict) "remora-bucket" }}
     {{- fail "classes.remora-bucket is reserved for the claim of localBucket; fix: rename the class, or set localBucket.replicas" }}
-  {{- else if has .storageClass (list "remora" "remora-shared") }}
+  {{- else if has .storageClass (list "remora" "remora-shared" "remora-block") }}
     {{- fail (printf "localBucket.storageClass %q would make the bucket depend on itself, because that class stores its snapshots in the bucket; fix: leave the value empty to store the bucket on Remora" .storageClass) }}
   {{- end }}
 {{- end }}{{ end }}

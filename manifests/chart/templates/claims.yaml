@@ -19,18 +19,22 @@ provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 allowVolumeExpansion: true
+{{- $more := dict }}
+{{- if ne (toJson .Values.sharedStorageClass) "false" }}{{ $_ := set $more "remora-shared" (dict "sharing" "cluster") }}{{ end }}
+{{- if ne (toJson .Values.blockVolumes) "false" }}{{ $_ := set $more "remora-block" (dict "mode" "block") }}{{ end }}
+{{- range $name, $parameters := $more }}
 {{- /* An administrator may have created a class of this name, whose parameters are immutable. */}}
-{{- $existing := lookup "storage.k8s.io/v1" "StorageClass" "" "remora-shared" }}
-{{- $free := or (not $existing) (eq (toJson (index $existing "parameters")) `{"sharing":"cluster"}`) }}
-{{- if and $free (ne (toJson .Values.sharedStorageClass) "false") }}
+{{- $existing := lookup "storage.k8s.io/v1" "StorageClass" "" $name }}
+{{- if or (not $existing) (eq (toJson (index $existing "parameters")) (toJson $parameters)) }}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
-metadata: {name: remora-shared, labels: {app.kubernetes.io/component: copies}}
+metadata: {name: {{ $name }}, labels: {app.kubernetes.io/component: copies}}
 provisioner: csi.remora.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
 allowVolumeExpansion: true
-parameters: {sharing: cluster}
+parameters: {{ toJson $parameters }}
+{{- end }}
 {{- end }}
 {{- end }}
