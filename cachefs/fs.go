@@ -171,6 +171,7 @@ type FS struct {
 
 	// Each of the following parts has its own lock.
 	streams     streams
+	walks       walks
 	lostWrites  lostWrites
 	readToEnd   inodeSet // see MayBeMapped
 	mappedFiles mappedFiles

@@ -15,6 +15,7 @@ import (
 // dst may be overwritten.
 func (fs *FS) Read(caller *Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
 	fs.readAhead(ino, off, len(dst))
+	fs.readNeighborsAhead(ino, off)
 	for f := (fetcher{fs: fs, caller: caller}); ; {
 		n, err := fs.read(caller.IO, ino, off, dst)
 		caller.IO.ReadDisk()

@@ -10,7 +10,7 @@ spec:
   restore: lazy # or full, which makes a pod wait until its restored volume is downloaded
   locality: required # or preferred, to let pods run on nodes without a replica
   directIO: concurrent # or serial, with which a signal can end an O_DIRECT read
-  peerReads: whenSlow # or whenBusy, to read from all replicas while the local disk is saturated
+  peerReads: inZone # or whenBusy, to relieve a saturated disk from other zones too; or whenSlow
   sealing: "off"
   minSize: 64Mi
   maxSize: 10Gi

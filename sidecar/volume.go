@@ -223,7 +223,7 @@ func (v *volume) takeOwnership(ctx context.Context) error {
 	if cfg.Log, err = v.backup.WrapLog(v.group, v.keys); err != nil {
 		return err
 	}
-	reader := reads.New(reads.Config{Store: v.group.Store(), Group: v.group, WhenBusy: v.spec.BalanceReads, Logger: cfg.Logger})
+	reader := reads.New(reads.Config{Store: v.group.Store(), Group: v.group, WhenBusy: v.readsWhenBusy, Logger: cfg.Logger})
 	v.reader.Store(reader)
 	cfg.Replicas = reader
 	if v.client != nil {

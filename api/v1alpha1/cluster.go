@@ -137,6 +137,8 @@ type ClusterStatus struct {
 	BucketScrub BucketScrub `json:"bucketScrub,omitzero"`
 	// DiskTags is diskTags of the class, by which nodes choose the disk for a new replica.
 	DiskTags []string `json:"diskTags,omitempty"`
+	// Zones maps the nodes of the replicas to their zones, unless all are in one zone.
+	Zones map[string]string `json:"zones,omitempty"`
 	// Locality is locality of the class, if that is "preferred".
 	Locality Locality `json:"locality,omitempty"`
 	// Move is the move of a healthy replica that is in progress, if any.

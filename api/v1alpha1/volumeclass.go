@@ -61,8 +61,8 @@ type VolumeClassSpec struct {
 	// "concurrent".
 	// +kubebuilder:validation:Enum=serial;concurrent
 	DirectIO DirectIO `json:"directIO,omitempty"`
-	// PeerReads determines when reads go to other replicas. Empty means "whenSlow".
-	// +kubebuilder:validation:Enum=whenSlow;whenBusy
+	// PeerReads determines when reads go to other replicas. Empty means "inZone".
+	// +kubebuilder:validation:Enum=whenSlow;inZone;whenBusy
 	PeerReads PeerReads `json:"peerReads,omitempty"`
 	// RemoteWrites determines when a write returns on a remote mount of a class with locality
 	// "preferred". Empty means "durable".
@@ -202,7 +202,9 @@ type PeerReads string
 const (
 	// PeerReadsWhenSlow uses other replicas only while the owner's disk is slow even without load.
 	PeerReadsWhenSlow PeerReads = "whenSlow"
-	// PeerReadsWhenBusy also uses them while the owner's disk is saturated.
+	// PeerReadsInZone also uses those in the owner's zone while its disk is saturated.
+	PeerReadsInZone PeerReads = "inZone"
+	// PeerReadsWhenBusy uses all of them while the owner's disk is saturated.
 	PeerReadsWhenBusy PeerReads = "whenBusy"
 )
 

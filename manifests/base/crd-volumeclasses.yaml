@@ -231,9 +231,10 @@ spec:
                 type: object
               peerReads:
                 description: PeerReads determines when reads go to other replicas.
-                  Empty means "whenSlow".
+                  Empty means "inZone".
                 enum:
                 - whenSlow
+                - inZone
                 - whenBusy
                 type: string
               reclaim:

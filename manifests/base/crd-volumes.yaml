@@ -979,6 +979,12 @@ spec:
                   Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
                   kinds that are not built into Kubernetes.
                 type: string
+              zones:
+                additionalProperties:
+                  type: string
+                description: Zones maps the nodes of the replicas to their zones,
+                  unless all are in one zone.
+                type: object
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:

@@ -59,6 +59,7 @@ type Assigned struct {
 	Limits v1alpha1.IOLimits   `json:"limits,omitzero"` // from the Volume's status
 
 	BucketScrub v1alpha1.BucketScrub `json:"bucketScrub,omitzero"` // from the Volume's status
+	Zones       map[string]string    `json:"zones,omitempty"`      // from the Volume's status
 
 	// Share is the bytes per second that the volume may write while its disk on this node is
 	// saturated. Zero means no limit.
@@ -94,4 +95,15 @@ type ReplicaHandler interface {
 	Watch(ctx context.Context, version string) (View, error)
 	// Report receives a process's report on the health of its replicas.
 	Report(health.Process)
+}
+
+// InZoneOf reports whether a member is known to be in the same zone as a node.
+func (a Assigned) InZoneOf(node, member string) bool {
+	m := a.Member(member)
+	if m == nil {
+		return false
+	}
+	own, ownKnown := a.Zones[node]
+	other, known := a.Zones[m.Node]
+	return len(a.Zones) == 0 || ownKnown && known && own == other
 }

@@ -12,6 +12,7 @@ type Settings struct {
 	SyncWrites         bool          `json:"syncWrites,omitempty"`
 	ConcurrentDirectIO bool          `json:"concurrentDirectIO,omitempty"`
 	BalanceReads       bool          `json:"balanceReads,omitempty"`
+	LocalReads         bool          `json:"localReads,omitempty"`
 	PipelineWrites     bool          `json:"pipelineWrites,omitempty"`
 	Bucket             bool          `json:"bucket,omitempty"` // the sidecar can use the class's bucket
 	Ship               time.Duration `json:"ship,omitempty"`
@@ -38,12 +39,14 @@ func (s Settings) DirectIO() v1alpha1.DirectIO {
 	return v1alpha1.DirectIOSerial
 }
 
-// PeerReads returns BalanceReads as the value of a class's peerReads.
+// PeerReads returns BalanceReads and LocalReads as the value of a class's peerReads.
 func (s Settings) PeerReads() v1alpha1.PeerReads {
 	if s.BalanceReads {
 		return v1alpha1.PeerReadsWhenBusy
+	} else if s.LocalReads {
+		return v1alpha1.PeerReadsWhenSlow
 	}
-	return v1alpha1.PeerReadsWhenSlow
+	return v1alpha1.PeerReadsInZone
 }
 
 // RemoteWrites returns PipelineWrites as the value of a class's remoteWrites.

@@ -142,7 +142,7 @@ func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 			c.Bucket = v1alpha1.BucketSpec{URL: "any"}
 		}
 		return []any{c.Resources, c.Trace, c.Allowed, c.TracePolicy, c.Ship, c.ShipKeep, c.Bucket, c.SyncWrites,
-			c.ConcurrentDirectIO, c.SerialDirectIO, c.BalanceReads, c.PipelineWrites, c.MayBeRemote, c.Standby}
+			c.ConcurrentDirectIO, c.SerialDirectIO, c.BalanceReads, c.LocalReads, c.PipelineWrites, c.MayBeRemote, c.Standby}
 	}
 	if !reflect.DeepEqual(forPods(old), forPods(now)) {
 		r.warn("spec.sidecar, trace, bucket, ship, shipKeep, standby, durability, directIO, peerReads, " +

@@ -254,6 +254,7 @@ func (p *parser) volume(name string) {
 	v.Sealing, v.SyncWrites = class.Sealing, class.SyncWrites
 	v.ConcurrentDirectIO, v.Limits = class.ConcurrentDirectIO, class.Limits
 	v.SerialDirectIO, v.BalanceReads, v.PipelineWrites = class.SerialDirectIO, class.BalanceReads, class.PipelineWrites
+	v.LocalReads = class.LocalReads
 	v.Engine, v.MayBeRemote = class.Engine, class.MayBeRemote
 	v.Size = p.size(key(AttrSize), class, known)
 	v.Trace, v.TracePolicy = p.trace(key(AttrTrace), class), class.TracePolicy

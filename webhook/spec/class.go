@@ -41,8 +41,8 @@ type Class struct {
 	ConcurrentDirectIO bool
 	// SerialDirectIO is set for directIO "serial". If neither is set, the sidecar chooses.
 	SerialDirectIO bool
-	// BalanceReads is set for peerReads "whenBusy".
-	BalanceReads bool
+	// BalanceReads is set for peerReads "whenBusy", and LocalReads for "whenSlow".
+	BalanceReads, LocalReads bool
 	// PipelineWrites is set for remoteWrites "pipelined".
 	PipelineWrites bool
 	// Resources are the sidecar's requests and limits. They are empty if the class sets none.

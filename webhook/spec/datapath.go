@@ -14,12 +14,12 @@ func (c *Class) setPeerReads(s v1alpha1.VolumeClassSpec) []Problem {
 		return nil
 	case s.Engine == v1alpha1.EngineLocal:
 		p.What, p.Allowed, p.Fix = "is set, but the local engine has no other replicas", "no peerReads", "remove it"
-	case s.PeerReads == v1alpha1.PeerReadsWhenSlow || s.PeerReads == v1alpha1.PeerReadsWhenBusy:
-		c.BalanceReads = s.PeerReads == v1alpha1.PeerReadsWhenBusy
+	case s.PeerReads == v1alpha1.PeerReadsWhenSlow || s.PeerReads == v1alpha1.PeerReadsInZone || s.PeerReads == v1alpha1.PeerReadsWhenBusy:
+		c.BalanceReads, c.LocalReads = s.PeerReads == v1alpha1.PeerReadsWhenBusy, s.PeerReads == v1alpha1.PeerReadsWhenSlow
 		return nil
 	default:
-		p.What, p.Allowed = "is unknown", `"whenSlow", "whenBusy"`
-		p.Fix = didYouMean(p.Value, []string{"whenSlow", "whenBusy"}, `use "whenSlow" for the fewest reads from peers, or "whenBusy"`)
+		p.What, p.Allowed = "is unknown", `"whenSlow", "inZone", "whenBusy"`
+		p.Fix = didYouMean(p.Value, []string{"whenSlow", "inZone", "whenBusy"}, `use "whenSlow" for the fewest reads from peers, or omit the field`)
 	}
 	return []Problem{p}
 }

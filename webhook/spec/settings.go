@@ -21,6 +21,7 @@ func (v Volume) Settings() health.Settings {
 		SyncWrites:         v.SyncWrites,
 		ConcurrentDirectIO: v.ConcurrentDirectIO || v.Mode == ModeBlock || !v.SerialDirectIO && !v.Eviction().Enabled(),
 		BalanceReads:       v.BalanceReads,
+		LocalReads:         v.LocalReads,
 		PipelineWrites:     v.PipelineWrites,
 		Bucket:             v.Bucket.Class != "",
 		Ship:               v.Ship,

@@ -140,8 +140,8 @@ type Volume struct {
 	ConcurrentDirectIO bool
 	// SerialDirectIO is set for directIO "serial". If neither is set, the sidecar chooses.
 	SerialDirectIO bool
-	// BalanceReads is set for peerReads "whenBusy".
-	BalanceReads bool
+	// BalanceReads is set for peerReads "whenBusy", and LocalReads for "whenSlow".
+	BalanceReads, LocalReads bool
 	// PipelineWrites is set for remoteWrites "pipelined".
 	PipelineWrites bool
 	// Limits are the I/O limits of the class. In node mode, the sidecar follows the Volume's status
@@ -215,6 +215,8 @@ func (v Volume) Flag() string {
 	}
 	if v.BalanceReads {
 		flag += ",peerReads=" + string(v1alpha1.PeerReadsWhenBusy)
+	} else if v.LocalReads {
+		flag += ",peerReads=" + string(v1alpha1.PeerReadsWhenSlow)
 	}
 	if v.PipelineWrites {
 		flag += ",remoteWrites=" + string(v1alpha1.RemoteWritesPipelined)
@@ -303,7 +305,10 @@ func (v *Volume) setFlag(key, value string) (err error) {
 		v.ConcurrentDirectIO, err = parseChoice(key, value, v1alpha1.DirectIOSerial, v1alpha1.DirectIOConcurrent)
 		v.SerialDirectIO = !v.ConcurrentDirectIO
 	case "peerReads":
-		v.BalanceReads, err = parseChoice(key, value, v1alpha1.PeerReadsWhenSlow, v1alpha1.PeerReadsWhenBusy)
+		if value != string(v1alpha1.PeerReadsInZone) {
+			v.BalanceReads, err = parseChoice(key, value, v1alpha1.PeerReadsWhenSlow, v1alpha1.PeerReadsWhenBusy)
+			v.LocalReads = !v.BalanceReads
+		}
 	case "remoteWrites":
 		v.PipelineWrites, err = parseChoice(key, value, v1alpha1.RemoteWritesDurable, v1alpha1.RemoteWritesPipelined)
 	case "iops", "bandwidth":

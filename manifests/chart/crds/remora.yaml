@@ -908,9 +908,10 @@ spec:
                 type: object
               peerReads:
                 description: PeerReads determines when reads go to other replicas.
-                  Empty means "whenSlow".
+                  Empty means "inZone".
                 enum:
                 - whenSlow
+                - inZone
                 - whenBusy
                 type: string
               reclaim:
@@ -2213,6 +2214,12 @@ spec:
                   Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
                   kinds that are not built into Kubernetes.
                 type: string
+              zones:
+                additionalProperties:
+                  type: string
+                description: Zones maps the nodes of the replicas to their zones,
+                  unless all are in one zone.
+                type: object
             type: object
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:

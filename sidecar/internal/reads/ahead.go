@@ -12,8 +12,11 @@ import (
 )
 
 const (
-	// maxAhead limits the extents, of up to 1 MiB each, that are being read ahead or wait for their reader.
-	maxAhead = 24
+	// maxAhead and maxAheadBlocks limit the extents that are being read ahead or wait for their reader.
+	maxAhead       = 64
+	maxAheadBlocks = 24 * record.ChunkBlocks
+	// maxBackground limits the concurrent calls of Go.
+	maxBackground = 16
 	// aheadTime is how long an extent waits for its reader.
 	aheadTime = time.Second
 )
@@ -22,6 +25,7 @@ const (
 type aheadCache struct {
 	mu      sync.Mutex
 	entries []*aheadEntry
+	blocks  uint32 // of all entries
 }
 
 type aheadEntry struct {
@@ -51,6 +55,17 @@ func (r *Reader) ReadAhead(blob record.BlobID, first, count uint32) {
 	}()
 }
 
+// Go calls work in another goroutine, unless the group is closing or maxBackground calls are running.
+func (r *Reader) Go(work func()) {
+	r.background.TryGo(func() error {
+		if _, release, err := r.cfg.Group.Hold(context.Background()); err == nil {
+			defer release()
+			work()
+		}
+		return nil
+	})
+}
+
 func (r *Reader) load(e *aheadEntry) {
 	ctx, release, err := r.cfg.Group.Hold(context.Background())
 	if err != nil {
@@ -73,11 +88,11 @@ func (r *Reader) load(e *aheadEntry) {
 func (c *aheadCache) add(blob record.BlobID, first, count uint32) *aheadEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.entries) >= maxAhead || c.find(blob, first, count) != nil {
+	if len(c.entries) >= maxAhead || c.blocks+count > maxAheadBlocks || c.find(blob, first, count) != nil {
 		return nil
 	}
 	e := &aheadEntry{blob: blob, first: first, count: count, unread: int(count) * record.BlockSize, done: make(chan struct{})}
-	c.entries = append(c.entries, e)
+	c.entries, c.blocks = append(c.entries, e), c.blocks+count
 	return e
 }
 
@@ -120,7 +135,9 @@ func (c *aheadCache) remove(e *aheadEntry) {
 }
 
 func (c *aheadCache) removeLocked(e *aheadEntry) {
-	c.entries = slices.DeleteFunc(c.entries, func(other *aheadEntry) bool { return other == e })
+	if i := slices.Index(c.entries, e); i >= 0 {
+		c.entries, c.blocks = slices.Delete(c.entries, i, i+1), c.blocks-e.count
+	}
 	e.buffer.Release()
 	e.data, e.buffer = nil, nil
 }

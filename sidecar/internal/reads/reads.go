@@ -3,8 +3,8 @@
 //  1. Every local read is timed. A series of late reads makes the disk slow (selector.go).
 //  2. Reads that miss the page cache then go to the peers that are at least twice as fast. A probe reads one
 //     local block per second, until the disk has recovered.
-//  3. With Config.WhenBusy, peers also take reads whenever the local queue is longer than theirs.
-//  4. The kernel cannot read ahead on a peer, so the Reader does (ahead.go).
+//  3. The peers of Config.WhenBusy also take reads whenever the local queue is longer than theirs.
+//  4. The kernel cannot read ahead on a peer, or across files, so the Reader does (ahead.go).
 //
 // The local seals decide what is correct. A peer's blocks are verified like local ones, and after any
 // failure the local disk serves the read. A wrong choice can therefore only cost time.
@@ -13,9 +13,12 @@ package reads
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
@@ -40,9 +43,11 @@ type Group interface {
 
 // Config configures a Reader.
 type Config struct {
-	Store    Store
-	Group    Group
-	WhenBusy bool // the class has peerReads: whenBusy
+	Store Store
+	Group Group
+	// WhenBusy reports whether a peer may take reads from a local disk that is only saturated. Nil means
+	// that none may.
+	WhenBusy func(peer uint64) bool
 	Logger   *slog.Logger
 }
 
@@ -54,9 +59,10 @@ const (
 
 // Reader implements cachefs.Replicas. Its goroutines hold the Group, which waits for them when it closes.
 type Reader struct {
-	cfg       Config
-	ahead     aheadCache
-	peerBytes atomic.Int64
+	cfg        Config
+	ahead      aheadCache
+	background errgroup.Group
+	peerBytes  atomic.Int64
 
 	mu       sync.Mutex
 	selector selector
@@ -64,7 +70,11 @@ type Reader struct {
 }
 
 // New returns a Reader that starts with the local disk.
-func New(cfg Config) *Reader { return &Reader{cfg: cfg, selector: selector{whenBusy: cfg.WhenBusy}} }
+func New(cfg Config) *Reader {
+	r := &Reader{cfg: cfg}
+	r.background.SetLimit(maxBackground)
+	return r
+}
 
 // PeerBytes returns the number of bytes that peers have supplied.
 func (r *Reader) PeerBytes() int64 { return r.peerBytes.Load() }
@@ -80,16 +90,34 @@ func (r *Reader) Saturates() bool {
 func (r *Reader) UsesPeers() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.selector.usesPeers(time.Now())
+	now := time.Now()
+	if r.selector.usesPeers(now); r.selector.slow || r.selector.busy() {
+		r.listPeers(now)
+	}
+	return r.selector.usesPeers(now)
+}
+
+// listPeers updates the selector's peers if that is due. It temporarily releases r.mu, because the log
+// may be waiting for the disk.
+func (r *Reader) listPeers(now time.Time) {
+	if now.Sub(r.listed) < listEvery {
+		return
+	}
+	r.listed = now
+	r.mu.Unlock()
+	peers := r.cfg.Group.Peers()
+	whenBusy := slices.DeleteFunc(slices.Clone(peers), func(peer uint64) bool { return r.cfg.WhenBusy == nil || !r.cfg.WhenBusy(peer) })
+	r.mu.Lock()
+	r.selector.setPeers(peers, whenBusy)
 }
 
 // Read implements cachefs.Replicas.
 func (r *Reader) Read(io *telemetry.IO, at store.Extent, dst []byte) error {
 	local := r.cfg.Store
-	if !r.UsesPeers() {
-		return r.readLocal(r.beginLocal(len(dst)), at, dst, local.Read)
-	} else if r.ahead.read(at, dst) && local.Decrypt(at, dst) == nil {
+	if r.ahead.read(at, dst) && local.Decrypt(at, dst) == nil {
 		return nil
+	} else if !r.UsesPeers() {
+		return r.readLocal(r.beginLocal(len(dst)), at, dst, local.Read)
 	} else if local.InPageCache(at) {
 		return local.Read(at, dst)
 	}
@@ -118,13 +146,7 @@ func (r *Reader) beginLocal(bytes int) ticket {
 func (r *Reader) begin(at store.Extent) ticket {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.listed) >= listEvery {
-		r.listed = time.Now()
-		r.mu.Unlock() // the log may be waiting for the disk
-		peers := r.cfg.Group.Peers()
-		r.mu.Lock()
-		r.selector.setPeers(peers)
-	}
+	r.listPeers(time.Now())
 	now := time.Now()
 	if r.selector.beginProbe(now) {
 		go r.probe(at)

@@ -93,7 +93,8 @@ func simulate(t *testing.T, whenBusy bool, service time.Duration, test func(*tes
 		for i := range w.disks {
 			w.disks[i].set(time.Duration(4+4*min(i, 1))*ms, service)
 		}
-		w.reader = New(Config{Store: w, Group: w, WhenBusy: whenBusy, Logger: slog.New(slog.DiscardHandler)})
+		w.reader = New(Config{Store: w, Group: w, Logger: slog.New(slog.DiscardHandler),
+			WhenBusy: func(uint64) bool { return whenBusy }})
 		test(t, w)
 		time.Sleep(2 * time.Hour) // lets the probes end
 	})

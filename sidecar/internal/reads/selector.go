@@ -34,6 +34,7 @@ type source struct {
 	latency, best time.Duration
 	measured      time.Time // when the last read ended, or the first of those in flight began
 	failed        bool
+	whenBusy      bool // the peer may relieve a saturated disk
 }
 
 // ticket is a read in flight.
@@ -46,9 +47,8 @@ type ticket struct {
 
 // selector decides which replica serves a read. It has no clock, lock or I/O.
 type selector struct {
-	whenBusy bool
-	local    source
-	peers    []*source
+	local source
+	peers []*source
 
 	slow         bool
 	late         int       // length of the current series of late reads
@@ -61,21 +61,27 @@ type selector struct {
 }
 
 // setPeers keeps the measurements of the peers that remain.
-func (s *selector) setPeers(ids []uint64) {
+func (s *selector) setPeers(ids, whenBusy []uint64) {
 	s.peers = slices.DeleteFunc(s.peers, func(p *source) bool { return !slices.Contains(ids, p.peer) })
 	for _, id := range ids {
 		if !slices.ContainsFunc(s.peers, func(p *source) bool { return p.peer == id }) {
 			s.peers = append(s.peers, &source{peer: id})
 		}
 	}
+	for _, p := range s.peers {
+		p.whenBusy = slices.Contains(whenBusy, p.peer)
+	}
 }
+
+// busy reports whether local reads take long enough for a peer to be worth its CPU time.
+func (s *selector) busy() bool { return s.local.latency >= minBusyLatency }
 
 // usesPeers reports whether choose may return a peer.
 func (s *selector) usesPeers(now time.Time) bool {
 	if waited := now.Sub(s.local.measured); !s.slow && s.local.reads > 0 && waited > hungAfter {
 		s.becomeSlow(waited, now)
 	}
-	return s.slow || s.whenBusy
+	return s.slow || s.busy() && slices.ContainsFunc(s.peers, func(p *source) bool { return p.whenBusy })
 }
 
 func (s *selector) becomeSlow(latency time.Duration, now time.Time) {
@@ -87,7 +93,7 @@ func (s *selector) choose(now time.Time) *source {
 	chosen := &s.local
 	for _, p := range s.peers {
 		if p.reads == 0 && now.Sub(p.measured) > forgetAfter {
-			*p = source{peer: p.peer}
+			*p = source{peer: p.peer, whenBusy: p.whenBusy}
 		}
 		if s.helps(p) && (p.reads < chosen.reads || s.slow && chosen == &s.local) {
 			chosen = p
@@ -104,7 +110,7 @@ func (s *selector) helps(p *source) bool {
 	case s.slow:
 		return p.latency < local/2
 	default:
-		return s.whenBusy && local >= minBusyLatency && p.best < local && p.latency < 4*local
+		return p.whenBusy && s.busy() && p.best < local && p.latency < 4*local
 	}
 }
 

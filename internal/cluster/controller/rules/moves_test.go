@@ -92,6 +92,19 @@ func TestTwoZonesAreNoMisplacement(t *testing.T) {
 	require.Empty(t, w.run(time.Minute))
 }
 
+func TestTheStatusListsZonesOnlyIfTheyDiffer(t *testing.T) {
+	for letters, want := range map[string]map[string]string{
+		"":     nil,
+		"aaaa": nil,
+		"aabb": {"n1": "a", "n2": "a", "n3": "b"},
+	} {
+		w := newWorld(t, 4)
+		w.zones(letters)
+		w.run(time.Second)
+		require.Equal(t, want, w.Volumes[0].Status.Zones, letters)
+	}
+}
+
 func TestAPodTakesTheReplicaOfItsZone(t *testing.T) {
 	w := newWorld(t, 4)
 	w.zones("cbaa")

@@ -50,6 +50,29 @@ func (p *pass) reconcileVolumes() {
 	}
 }
 
+// zonesOf returns the zone of each node that has or gets a replica, or nil if all are in one zone.
+func (s *State) zonesOf(v *v1alpha1.Volume) map[string]string {
+	zones, several := map[string]string{}, false
+	for _, m := range v.Members {
+		zones[m.Node] = ""
+	}
+	for _, node := range v.Nodes {
+		zones[node] = ""
+	}
+	var last *string
+	for node := range zones {
+		zone := ""
+		if n := s.Nodes[node]; n.Object != nil {
+			zone = n.zone()
+		}
+		zones[node], several, last = zone, several || last != nil && *last != zone, &zone
+	}
+	if !several {
+		return nil
+	}
+	return zones
+}
+
 func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if was.Status.KeyID != "" && !p.KeptKeys[was.ID()] {
 		p.do(KeepKey, was, Event{})
@@ -86,6 +109,7 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	if event.Reason == "" && slices.Contains(p.move.Volumes, was) {
 		event = p.startMove(o, &v, p.move.Move, p.move.Why)
 	}
+	o.Status.Zones = p.zonesOf(&v)
 	independent := p.noteIndependence(o)
 	rebound, coldEvent := p.reconcileCold(o, &v)
 	p.noteBucketUse(o)

@@ -147,7 +147,7 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 	if has.SyncWrites != want.SyncWrites {
 		differs("durability", want.Durability(), has.Durability())
 	}
-	if has.BalanceReads != want.BalanceReads {
+	if has.PeerReads() != want.PeerReads() {
 		differs("peerReads", want.PeerReads(), has.PeerReads())
 	}
 	if has.PipelineWrites != want.PipelineWrites {

@@ -115,7 +115,7 @@ func TestClassChangedUnderAPod(t *testing.T) {
 	for want, change := range map[string]func(*spec.Class){
 		"durability: write .* with durability: fsync":   func(c *spec.Class) { c.SyncWrites = true },
 		"directIO: serial .* with directIO: concurrent": func(c *spec.Class) { c.SerialDirectIO = true },
-		"peerReads: whenBusy .* whenSlow":               func(c *spec.Class) { c.BalanceReads = true },
+		"peerReads: whenBusy .* inZone":                 func(c *spec.Class) { c.BalanceReads = true },
 		"remoteWrites: pipelined .* durable":            func(c *spec.Class) { c.PipelineWrites = true },
 		"the bucket .* without a bucket":                func(c *spec.Class) { c.Bucket.URL = "s3://b" },
 		"ship: 5s .* with ship: 0s":                     func(c *spec.Class) { c.Ship = 5 * time.Second },

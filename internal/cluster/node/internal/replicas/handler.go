@@ -209,8 +209,8 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 		view.Volumes = append(view.Volumes, podsocket.Assigned{Volume: v, Disk: by.Disk,
 			Verify: r.Object.Annotations[v1alpha1.AnnotationVerify], RebuildRate: r.Object.Spec.RebuildRate,
 			Cold: r.Object.Status.Cold, Limits: r.Object.Status.Limits, Share: share.Rate, Smooth: share.Smooth,
-			BucketScrub: r.Object.Status.BucketScrub,
-			DiskFailed:  h.pod != nil && s.onFailedDisk(by.Disk), Site: volume.ActivityOf(r.Object).Site})
+			BucketScrub: r.Object.Status.BucketScrub, Zones: r.Object.Status.Zones,
+			DiskFailed: h.pod != nil && s.onFailedDisk(by.Disk), Site: volume.ActivityOf(r.Object).Site})
 		assigned := &view.Volumes[len(view.Volumes)-1]
 		if h.pod == nil {
 			_, assigned.CloneOf = volume.KeeperOn(r.Object, by.Node, by.Disk)
