@@ -36,9 +36,9 @@ func devCommand() *cobra.Command {
 	cfg := dev.Config{}
 	cmd := &cobra.Command{
 		Use:   "dev [-f FILE]... [FILE...]",
-		Short: "Run the volumes of annotated workloads on this machine, without Kubernetes",
-		Long: `Run the volumes of annotated workloads on this machine, without Kubernetes. Requires root. Claims of
-the StorageClass "remora" are served, too.
+		Short: "Run the volumes of workloads on this machine, without Kubernetes",
+		Long: `Run the volumes of workloads on this machine, without Kubernetes. Requires root. It serves annotated
+volumes, and claims of the StorageClasses remora, remora-block and remora-shared.
 
 Sidecars are injected into the manifests as they are in a cluster, and each pod's sidecar runs as a
 separate process. Application containers are not started. Instead, each volume is mounted at

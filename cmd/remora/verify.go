@@ -12,7 +12,8 @@ import (
 	"github.com/remora-storage/remora/internal/plain"
 )
 
-var errDiffer = errors.New("the replicas differ, or some did not respond; see the output above and docs/operate/replication.md")
+var errDiffer = errors.New("verification failed, for the reason above. While a replica is being added or replaced, " +
+	"repeat it once remora status shows all in sync; otherwise see docs/operate/replication.md")
 
 func verifyCommand() *cobra.Command {
 	var dir, output string
