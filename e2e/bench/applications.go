@@ -15,12 +15,13 @@ import (
 // applicationsGroup selects all applications in -only, and names the row of their geometric mean.
 const applicationsGroup = "apps"
 
-// prelude defines what the scripts of an application can use. $1 is a directory outside all sides.
-const prelude = `work=$1
+// prelude defines what the scripts of an application can use. $1 is a directory outside all sides, and
+// $2 the size of the large file in MiB.
+const prelude = `work=$1 mibs=$2
 	flush() { sync -f . && sync .; } # the second call waits for a FUSE volume
 	unpack() { tar xf "$work/tree.tar"; flush; }
-	stream() { fio --name=j --filename=big --size=${1}m --rw=write --bs=${2}k --fallocate=none \
-		--create_on_open=1 --fsync=$((16384 / $2)) --end_fsync=1 >/dev/null; }
+	stream() { fio --name=j --filename=big --size=${mibs}m --rw=write --bs=${1}k --fallocate=none \
+		--create_on_open=1 --fsync=$((16384 / $1)) --end_fsync=1 >/dev/null; }
 	entries() { cat "$work/entries"; }
 `
 
@@ -33,16 +34,13 @@ type application struct {
 }
 
 func applications() []workload {
-	const (
-		mibs  = "256"
-		redis = `redis-server --port 0 --unixsocket "$work/redis" --save '' --appendonly yes --appendfsync always >/dev/null &
+	const redis = `redis-server --port 0 --unixsocket "$work/redis" --save '' --appendonly yes --appendfsync always >/dev/null &
 			trap 'kill $!; wait' EXIT
 			until redis-cli -s "$work/redis" ping >/dev/null 2>&1; do sleep 0.01; done
 			n=0; end=$(($(date +%s) + 3))
 			while [ $(date +%s) -lt $end ]; do
 				redis-benchmark -s "$work/redis" -t set -n 2000 -c 32 -d 256 -r 100000 -q >/dev/null; n=$((n + 2000))
 			done; echo $n`
-	)
 	all := []workload{{name: "app-pgbench", extra: true, startsServer: true, prepare: pgInit(16), measure: warmPgBench,
 		rows: []row{{metric: "tps", title: "pgbench, scale 16, 16 clients", unit: "1/s"}}}}
 	for _, a := range []application{
@@ -53,9 +51,9 @@ func applications() []workload {
 		{"clone", "git clone", "entries/s", "", false, `git clone -q --no-hardlinks "$work/tree"; flush; entries`},
 		{"readtree", "read the tree, cold", "entries/s", "unpack", true, "tar cf - tree | cat >/dev/null; entries"},
 		{"remove", "remove the tree", "entries/s", "unpack", false, "rm -rf tree; flush; entries"},
-		{"write16k", "write in 16 KiB pieces", "MiB/s", "", false, "stream " + mibs + " 16; echo " + mibs},
-		{"write1m", "write in 1 MiB pieces", "MiB/s", "", false, "stream " + mibs + " 1024; echo " + mibs},
-		{"readbig", "read a large file, cold", "MiB/s", "stream " + mibs + " 1024", true, "cat big >/dev/null; echo " + mibs},
+		{"write16k", "write in 16 KiB pieces", "MiB/s", "", false, "stream 16; echo $mibs"},
+		{"write1m", "write in 1 MiB pieces", "MiB/s", "", false, "stream 1024; echo $mibs"},
+		{"readbig", "read a large file, cold", "MiB/s", "stream 1024", true, "cat big >/dev/null; echo $mibs"},
 	} {
 		all = append(all, workload{name: "app-" + a.name, extra: true, startsServer: true, prepare: prepareTree,
 			measure: a.measure, rows: []row{{metric: "rate", title: a.title, unit: a.unit}}})
@@ -63,17 +61,29 @@ func applications() []workload {
 	return all
 }
 
-// prepareTree copies the source of Go's commands into an archive and a Git repository, unless they exist.
+// applicationInput returns the tree, as a directory in GOROOT, and the MiB of the large file. Both are
+// smaller on emulated hardware.
+func (cfg Config) applicationInput() (tree string, mibs int) {
+	if cfg.emulates() {
+		return "src/cmd/vendor", 96
+	}
+	return "src/cmd", 256
+}
+
+// prepareTree copies the tree into an archive and a Git repository, unless they exist.
 func prepareTree(ctx context.Context, b *bench, _ side) error {
+	tree, _ := b.cfg.applicationInput()
 	return b.shell(ctx, `cd %s; [ ! -e entries ] || exit 0
-		cp -rL "$(go env GOROOT)/src/cmd" tree; chmod -R u+w tree; tar cf tree.tar tree; tar tf tree.tar | wc -l >entries
-		cd tree; git init -q; git add -A; git -c user.name=bench -c user.email=bench@example.test commit -qm all; git gc -q`, b.dir)
+		cp -rL "$(go env GOROOT)"/%s tree; chmod -R u+w tree; tar cf tree.tar tree; tar tf tree.tar | wc -l >entries
+		cd tree; git init -q; git add -A; git -c user.name=bench -c user.email=bench@example.test commit -qm all; git gc -q`,
+		b.dir, tree)
 }
 
 func (a application) measure(ctx context.Context, b *bench, s side) (sample, error) {
+	_, mibs := b.cfg.applicationInput()
 	run := func(script string) ([]byte, error) {
 		return b.run(ctx, 10*time.Minute,
-			exec.Command("sh", "-ec", `mkdir -p "$0"; cd "$0"; `+prelude+script, filepath.Join(s.dir, "app"), b.dir))
+			exec.Command("sh", "-ec", `mkdir -p "$0"; cd "$0"; `+prelude+script, filepath.Join(s.dir, "app"), b.dir, strconv.Itoa(mibs)))
 	}
 	if _, err := run(a.before + "\nflush; sync; sleep 0.5"); err != nil {
 		return nil, err
