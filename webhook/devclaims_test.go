@@ -73,3 +73,10 @@ func TestDevModeRejectsClaims(t *testing.T) {
 		require.NotContains(t, err.Error(), "replaces", "the user wrote no such annotation")
 	}
 }
+
+func TestTheShippedBlockClassInDevMode(t *testing.T) {
+	input := strings.Replace(claimsInput, "storageClassName: remora, resources: {requests: {storage: 1Gi", "storageClassName: remora-block, resources: {requests: {storage: 1Gi", 1)
+	out, err := Inject([]File{{"in", []byte(input)}}, Options{Mode: Dev})
+	require.NoError(t, err)
+	require.Contains(t, string(out.Files[0].Data), "data.remora.dev/mode: block")
+}

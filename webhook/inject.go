@@ -191,6 +191,8 @@ func (in *injector) read(f File) (docs []*document) {
 		whole(err.Error(), allowed, "save the file as UTF-8")
 		return nil
 	}
+	// A lone carriage return ends a line in YAML, and so also ends a comment.
+	data = []byte(strings.NewReplacer("\r\n", "\r\n", "\r", "\n").Replace(string(data)))
 	for _, s := range split(data) {
 		d, err := read(s)
 		if !utf8.Valid(s.body) {

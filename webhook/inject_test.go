@@ -193,7 +193,7 @@ func TestReadingYAML(t *testing.T) {
 		pod + "x: {<<: [1]}\n":             `in: document 1 (line 1): Pod/p: manifest: a merge key (<<) refers to a value that is not a mapping;`,
 		"a: 1\n---\nb: \x00\n":             `in: document 2 (line 3): manifest: is not YAML: control characters are not allowed;`,
 		"a: 1\n\n--- \nb: \xff\n":          `in: document 2 (line 4): manifest: is not UTF-8 text`,
-		"a: 1\r--- 2\r\n":                  `in: document 1 (line 1): manifest: is not one YAML document: another begins at line 2`,
+		"a: 1\u0085--- 2\r\n":              `in: document 1 (line 1): manifest: is not one YAML document: another begins at line 2`,
 		"# c\n\nb: |\n  x\n y: [\n\n":      `in: document 1 (line 3): manifest: is not YAML: line 5:`,
 		"a: 1\n---\nb:\n  c: 1\n \td: 2\n": `in: document 2 (line 3): manifest: is not YAML: line 4: found a tab character that violates indentation;`,
 		"a: 1\n\u00a0b:\u00a02\nc: 3\n":    `in: document 1 (line 1): manifest: is not YAML: line 2: could not find expected ':';`,
@@ -203,6 +203,15 @@ func TestReadingYAML(t *testing.T) {
 		require.Error(t, err, in)
 		require.True(t, strings.HasPrefix(err.Error(), want), err.Error())
 	}
+}
+
+func TestCarriageReturnsEndComments(t *testing.T) {
+	manifest := "# a comment\n" + string(examples.StatefulSet)
+	want, err := Inject([]File{{"in", []byte(manifest)}}, Options{Mode: Privileged})
+	require.NoError(t, err)
+	got, err := Inject([]File{{"in", []byte(strings.ReplaceAll(manifest, "\n", "\r"))}}, Options{Mode: Privileged})
+	require.NoError(t, err)
+	require.Equal(t, string(want.Files[0].Data), string(got.Files[0].Data))
 }
 
 // TestSidecarIsReplacedEntirely checks that reinjection discards all manual edits to the sidecar,
