@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -165,8 +166,8 @@ func (r *checker) publish(ctx context.Context, problems map[string]string) error
 	if err != nil {
 		return fmt.Errorf("publish the bucket check results: %w", err)
 	}
-	for class, problem := range problems {
-		if problem != "" && before[class] == "" {
+	for _, class := range slices.Sorted(maps.Keys(problems)) {
+		if problem := problems[class]; problem != "" && before[class] == "" {
 			r.Record(ctx, class, rules.Event{Warning: true, Reason: "BucketUnusable", Message: problem})
 		} else if problem == "" && before[class] != "" {
 			r.Record(ctx, class, rules.Event{Reason: "BucketUsable", Message: "the class's bucket is usable again"})
