@@ -175,7 +175,9 @@ func TestMountWorksWithoutAControlConnection(t *testing.T) {
 		p, refusing := &pod{w: a.w, name: "c", session: 7, addresses: a.w.addresses}, time.Now().Add(time.Minute)
 		p.dial = func(address string) (*pipeEnd, error) {
 			e, err := a.w.dial(address)
-			e.drops = func(int) bool { return p.control.Load() == e && time.Now().Before(refusing) }
+			if err == nil { // only the owner accepts connections
+				e.drops = func(int) bool { return p.control.Load() == e && time.Now().Before(refusing) }
+			}
 			return e, err
 		}
 		p.start()
