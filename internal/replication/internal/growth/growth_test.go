@@ -15,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 var size = flag.Int("size", 2500, "n, the smaller number of chunks or files")
@@ -191,6 +192,7 @@ var operations = []operation{
 }
 
 func TestOperations(t *testing.T) {
+	longtest.Skip(t)
 	for _, op := range operations {
 		t.Run(op.name, func(t *testing.T) {
 			var costs []cost
