@@ -243,7 +243,24 @@ func (c *simChange) make(fill func(*simChange)) *record.Record {
 		Answered: []uint64{uint64(c.name.Seq) - 1}}
 }
 
+// appendBlock adds one block to the newest blob, so that consecutive records form a stream. It reports
+// whether that blob has room.
+func (c *simChange) appendBlock() bool {
+	newest := record.BlobID(c.counters.NextBlob)
+	top, ours := c.o.tops[newest]
+	for key, ch := range c.o.chunks {
+		if ch.Blob == newest && ours && top < simBlocks {
+			c.write([]byte(key), ch, top, 1)
+			return true
+		}
+	}
+	return false
+}
+
 func (c *simChange) operations() {
+	if c.rng.IntN(3) == 0 && c.appendBlock() {
+		return
+	}
 	for range 1 + c.rng.IntN(2) {
 		c.operation()
 	}

@@ -60,6 +60,9 @@ func (h *History) Step() {
 
 func (h *History) step() {
 	h.acknowledged = false
+	if h.continueStream() {
+		return
+	}
 	switch n := h.rng.IntN(100); {
 	case n < 15:
 		h.create(syscall.S_IFREG | 0o640)
@@ -69,6 +72,8 @@ func (h *History) step() {
 		h.create(syscall.S_IFLNK | 0o777)
 	case n < 23:
 		h.create(syscall.S_IFIFO | 0o600)
+	case n < 26:
+		h.beginStream()
 	case n < 55:
 		h.write()
 	case n < 57:

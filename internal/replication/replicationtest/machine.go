@@ -170,7 +170,7 @@ func (m *Machine) Start(format bool) {
 	m.disk, err = replication.OpenDisk(replication.Config{FS: m.fs, Rand: random, Logger: logger, CheckpointBytes: m.tuning.CheckpointBytes,
 		MaxDelay: m.tuning.MaxDelay, ApplyDelay: m.tuning.ApplyDelay,
 		MemTableBytes: m.tuning.MemTableBytes, ReserveBytes: m.tuning.ReserveBytes,
-		PlaceBytes:    pick(m.rng, []int64{-1, 4096, 4096, 8192}),
+		PlaceBytes:    pick(m.rng, []int64{-1, 4096, 8192, 8192}),
 		SealFileBytes: 1, MinFiledBlocks: 2, MovePause: 5 * time.Millisecond, WriteAhead: m.tuning.WriteAhead}, dir)
 	require.NoError(m.t, err)
 	m.disk.SetFormat(m.format())

@@ -34,6 +34,7 @@ type modelNode struct {
 	content string // cached description of data
 	changes int    // number of content changes, even if they left the same bytes
 	written [2]int // range of the last write; reset by operations that create holes
+	appends int    // how many of the next steps append a block to the file
 }
 
 func newModel() *model {

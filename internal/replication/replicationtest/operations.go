@@ -115,8 +115,33 @@ func (h *History) write() {
 	if n == nil {
 		return
 	}
-	n.changes++
 	off, count := h.extent(len(n.data))
+	h.writeAt(path, n, off, count)
+}
+
+// beginStream makes the next few steps append to a file. Each write is too small to be placed in the
+// arena, but their stream is not.
+func (h *History) beginStream() {
+	if _, n := h.file(); n != nil {
+		n.appends = 2 + h.rng.IntN(4)
+		h.continueStream()
+	}
+}
+
+// continueStream takes the next step of a stream, and reports whether there was one.
+func (h *History) continueStream() bool {
+	for _, path := range h.model.files() {
+		if n := h.model.nodes[path]; n.appends > 0 {
+			n.appends--
+			h.writeAt(path, n, (len(n.data)+record.BlockSize-1)/record.BlockSize*record.BlockSize, record.BlockSize)
+			return true
+		}
+	}
+	return false
+}
+
+func (h *History) writeAt(path string, n *modelNode, off, count int) {
+	n.changes++
 	data := make([]byte, count)
 	_, _ = rngReader{h.rng}.Read(data)
 	got, err := h.on().Write(h.caller(), h.ino(path), uint64(off), data, false)
