@@ -1,4 +1,5 @@
 # A pod that gets a claim as the block device /dev/data. See docs/use/raw-devices.md.
+# First run: kubectl remora class allow-block replicated NAMESPACE
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -35,8 +35,8 @@ func (s *sidecar) listen() (stop func(), err error) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /readyz", s.readyz)
-	mux.HandleFunc("GET /status", s.status)
-	mux.Handle("GET /metrics", s.trace.Handler())
+	mux.HandleFunc("GET /status", s.hiddenFromPods(s.status))
+	mux.HandleFunc("GET /metrics", s.hiddenFromPods(s.trace.Handler().ServeHTTP))
 	s.observe(mux)
 	mux.HandleFunc("POST /warm", localOnly(s.warm))
 	mux.HandleFunc("POST /snapshots/diff", localOnly(s.diffSnapshots))
@@ -65,6 +65,19 @@ func (s *sidecar) listen() (stop func(), err error) {
 		}
 		<-done
 	}, nil
+}
+
+// hiddenFromPods restricts a handler to local clients and to the API server, which has authorized the user of
+// its pod proxy. Prometheus reads the metrics from the node plugin. Privileged mode has none, and is not restricted.
+func (s *sidecar) hiddenFromPods(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		from, _, _ := net.SplitHostPort(r.RemoteAddr) // empty for a Unix socket
+		if s.cluster == nil || slices.Contains(s.cluster.View().APIServers, from) {
+			next(w, r)
+		} else {
+			localOnly(next)(w, r)
+		}
+	}
 }
 
 // The kubelet probes once a second, with a timeout of one second. If the volumes became ready 0.3 s
@@ -204,6 +217,11 @@ func (v *volume) status() status.Volume {
 			st.State = status.MajorityLost
 		}
 		st.Replicas = v.s.reporter.Members(object.Name)
+		for i, r := range st.Replicas {
+			if v.s.cluster != nil && r.State == status.Offline && r.Node != v.s.cfg.Node {
+				st.Replicas[i].State = status.Unknown
+			}
+		}
 		return st
 	}
 	for _, m := range object.Members {

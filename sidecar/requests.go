@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/telemetry"
 )
 
-// serveRequests handles the controller's snapshot requests, which arrive in the node plugin's
+// serveRequests handles the requests for snapshots and metrics, which arrive in the node plugin's
 // views, until ctx is canceled.
 func (s *sidecar) serveRequests(ctx context.Context) {
 	var work sync.WaitGroup
@@ -37,11 +38,14 @@ func (s *sidecar) respond(ctx context.Context, r podsocket.Request) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // matches the controller's timeout
 	defer cancel()
 	if err := s.cfg.plugin().Respond(ctx, podsocket.Response{ID: r.ID, Reply: s.call(ctx, r)}); err != nil {
-		s.cfg.Logger.Warn("cannot respond to a snapshot request from the controller", "err", err)
+		s.cfg.Logger.Warn("cannot respond to a request from the node plugin", "err", err)
 	}
 }
 
 func (s *sidecar) call(ctx context.Context, r podsocket.Request) snapshotapi.Reply {
+	if r.Path == podsocket.MetricsPath {
+		return snapshotapi.Reply{Code: http.StatusOK, Body: s.trace.Encode()}
+	}
 	request, err := r.Route.Request()
 	if err != nil {
 		return backup.Refusal(err)

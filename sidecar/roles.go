@@ -72,9 +72,7 @@ func (s *sidecar) serve(ctx context.Context) error {
 func (s *sidecar) startPluginClient(ctx context.Context, t *tasks) {
 	t.Go(func() { s.watchNode(ctx) })
 	t.Go(func() { s.reportHealth(ctx) })
-	if s.cfg.relayed() || s.cfg.Claims {
-		t.Go(func() { s.serveRequests(ctx) })
-	}
+	t.Go(func() { s.serveRequests(ctx) })
 }
 
 func (s *sidecar) startKeeper(ctx context.Context, t *tasks) {

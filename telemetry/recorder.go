@@ -1,6 +1,8 @@
 package telemetry
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"net/http"
 	"slices"
@@ -8,10 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/klauspost/compress/gzip"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/protobuf/encoding/protodelim"
 )
 
 // Recorder owns the ring, the exporter and the metrics of a process. It is safe for concurrent use.
@@ -142,6 +146,20 @@ func (r *Recorder) Handler() http.Handler {
 		opts := promhttp.HandlerOpts{EnableOpenMetrics: q.URL.Query().Get("exemplars") == "true"}
 		promhttp.HandlerFor(r.registry, opts).ServeHTTP(w, q)
 	})
+}
+
+// Encode returns the metrics in Prometheus's delimited protobuf format, compressed with gzip.
+func (r *Recorder) Encode() []byte {
+	var out bytes.Buffer
+	// The other levels need a megabyte of memory.
+	compressed, _ := gzip.NewWriterLevel(&out, gzip.StatelessCompression) // the level is valid
+	buffered := bufio.NewWriterSize(compressed, 32<<10)
+	families, _ := r.registry.Gather() // a collector that fails leaves only its own series out
+	for _, family := range families {
+		_, _ = protodelim.MarshalTo(buffered, family) // writes to memory
+	}
+	_, _ = buffered.Flush(), compressed.Close() // likewise
+	return out.Bytes()
 }
 
 func (r *Recorder) allVolumes() []*VolumeRecorder {

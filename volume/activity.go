@@ -183,3 +183,8 @@ func awaitsCloneOf(clone, o *v1alpha1.VolumeObject) bool {
 	from := &clone.Status.Source
 	return from.Kind == v1alpha1.SourceClaim && from.Namespace == o.Namespace && from.Name == o.Spec.Claim && clone.AwaitsSource()
 }
+
+// HasOrigin reports whether a Volume names a dataSource or the volume of another site, whatever its state.
+func HasOrigin(o *v1alpha1.VolumeObject) bool {
+	return o.Status.Standby.Of != "" || o.Status.Source.Kind != ""
+}

@@ -5,9 +5,6 @@ import "github.com/remora-storage/remora/api/v1alpha1"
 // KeySecret returns the name of the Secret that holds a volume's encryption key.
 func KeySecret(id string) string { return "volume-" + id }
 
-// KeyShareSecret returns the name of the Secret in which a node offers its share of a lost key.
-func KeyShareSecret(id string) string { return KeySecret(id) + "-share" }
-
 // LabelKeyNamespace on a key Secret names the namespace of the volume.
 const LabelKeyNamespace = v1alpha1.Group + "/namespace"
 

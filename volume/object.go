@@ -41,12 +41,9 @@ func Concerned(o *v1alpha1.VolumeObject) []string {
 // Watchers returns the nodes that must know a volume: those that it concerns, those of its clients,
 // and its key holder.
 func Watchers(o *v1alpha1.VolumeObject) []string {
-	nodes := Concerned(o)
+	nodes := Named(o)
 	if holder := KeyHolder(o); holder != "" {
 		nodes = append(nodes, holder)
-	}
-	for _, c := range o.Status.Clients {
-		nodes = append(nodes, c.Node)
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes)
@@ -126,6 +123,7 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	}
 	SetReverts(o, gone.Reverts())
 	o.Status.Conditions, o.Status.Copies, o.Status.Avoid, o.Status.ObservedGeneration = nil, "", nil, 0
+	o.Status.ReplicaStates = nil
 	Store(o, v, time.Time{})
 	Protect(o)
 	return o

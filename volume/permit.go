@@ -16,6 +16,9 @@ type Server struct {
 	Disk  string // the disk directory assigned to the process for this volume
 	Owner bool   // the owner's sidecar, or any keeper of a volume with remote mounts or a RevertTask
 	Size  int64  // the volume size with which the owner's pod was admitted
+	// Files means that the pod was admitted in filesystem mode. A block volume needs a grant, so its sidecar
+	// must not mark the volume as one.
+	Files bool
 	// Cloner marks the keeper that creates the first replica of a clone, and so chooses its key.
 	Cloner bool
 }
@@ -106,7 +109,7 @@ func permitOwner(allowed, was, now *v1alpha1.Volume, by Server) {
 	if now.OwnerNode == by.Node {
 		allowed.OwnerNode = by.Node
 	}
-	if was.FSType == "" && (now.FSType == "ext4" || now.FSType == "xfs" || now.FSType == v1alpha1.FSNone) {
+	if was.FSType == "" && !by.Files && (now.FSType == "ext4" || now.FSType == "xfs" || now.FSType == v1alpha1.FSNone) {
 		allowed.FSType = now.FSType
 	}
 }

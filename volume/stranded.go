@@ -34,6 +34,11 @@ func Lists(namespace *corev1.Namespace, key, entry string) bool {
 	return slices.Contains(strings.Split(strings.ReplaceAll(namespace.Annotations[key], " ", ""), ","), entry)
 }
 
+// AdoptionRequested reports whether an administrator lets nodes recreate a Volume in a namespace.
+func AdoptionRequested(namespace *corev1.Namespace, o *v1alpha1.VolumeObject) bool {
+	return Lists(namespace, v1alpha1.AnnotationAdopt, o.ID()) || Lists(namespace, v1alpha1.AnnotationAdopt, o.Name)
+}
+
 // Blocks reports whether the volume keeps a new, empty volume of its namespace from taking its name or
 // the name of its claim.
 func (s Stranded) Blocks(namespace *corev1.Namespace) bool {

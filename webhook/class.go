@@ -19,7 +19,7 @@ var (
 	classFields = []string{"apiVersion", "kind", "metadata", "spec", "status"}
 	specFields  = []string{"replicas", "witness", "durability", "sealing", "engine", "minSize", "maxSize", "defaultSize", "sidecar", "trace", "snapshots",
 		"reclaim", "keepFor", "nodeSelector", "witnessNodeSelector", "failover", "evictAbove", "evictAfter", "ship", "shipKeep", "bucket", "directIO",
-		"limits", "namespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites", "bucketScrub"}
+		"limits", "namespaces", "blockNamespaces", "diskTags", "restore", "locality", "standby", "peerReads", "remoteWrites", "bucketScrub"}
 	standbyFields  = []string{"warm", "lease"}
 	scrubFields    = []string{"every", "rate"}
 	limitFields    = []string{"iops", "bandwidth"}
@@ -90,6 +90,7 @@ func readClass(root *yaml.Node) (spec.Class, []spec.Problem) {
 		Restore:      v1alpha1.RestorePolicy(r.text("spec.restore", s)),
 
 		WitnessNodeSelector: r.textsByKey("spec.witnessNodeSelector", s),
+		BlockNamespaces:     r.texts("spec.blockNamespaces", s),
 	}
 	scrub := r.mapping("spec.bucketScrub", s)
 	r.fields("spec.bucketScrub.", scrub, scrubFields)

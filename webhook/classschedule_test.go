@@ -23,3 +23,12 @@ func TestScheduleOfAClass(t *testing.T) {
 		require.Contains(t, fmt.Sprint(problems), want, fields)
 	}
 }
+
+func TestBlockNeedsAGrant(t *testing.T) {
+	class, problems := ParseClass([]byte(`{"apiVersion":"remora.dev/v1alpha1","kind":"VolumeClass","metadata":{"name":"c"},
+		"spec":{"blockNamespaces":["shop","ci-*"]}}`))
+	require.Empty(t, problems)
+	require.NoError(t, class.CheckBlock("shop"))
+	require.NoError(t, class.CheckBlock("ci-7"))
+	require.ErrorContains(t, class.CheckBlock("shopping"), "kubectl remora class allow-block c shopping")
+}

@@ -2,9 +2,11 @@ package webhook
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -120,6 +122,32 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	out.Annotations[spec.KeyStatus] = string(text)
 	return out
 }
+
+// Uninject returns a pod of node mode without its injection and its annotated volumes, even if it has lost its
+// annotations. Those volumes become the returned emptyDirs.
+func Uninject(t corev1.PodTemplateSpec) (_ corev1.PodTemplateSpec, emptied []string, injected bool) {
+	if !slices.ContainsFunc(t.Spec.Volumes, isInline) {
+		return t, nil, false
+	}
+	t = *t.DeepCopy()
+	old := readStatus(t.Annotations)
+	old.Added, old.Replaced = nil, nil
+	for _, v := range t.Spec.Volumes {
+		if spec.Reserved(v.Name) {
+			old.Added = append(old.Added, v.Name)
+		} else if isInline(v) {
+			emptied = append(emptied, v.Name)
+		}
+	}
+	text, _ := json.Marshal(old) // plain data, so encoding cannot fail
+	metav1.SetMetaDataAnnotation(&t.ObjectMeta, spec.KeyStatus, string(text))
+	t = Patch(t, spec.Spec{}, Node, Config{}, Live{})
+	maps.DeleteFunc(t.Annotations, func(key, _ string) bool { return NamesVolumes(key) })
+	return t, emptied, true
+}
+
+// NamesVolumes reports whether an annotation of a pod requests or configures annotated volumes.
+func NamesVolumes(key string) bool { return spec.Ours(key) && key != spec.KeyPort }
 
 // placeVolumes updates the pod's volumes for the injection. It returns the names of the volumes
 // that the pod's author did not declare. Those are appended at the end, or keep their positions if

@@ -94,6 +94,12 @@ type ClusterStatus struct {
 	// +optional
 	Operation Operation `json:"operation,omitzero"`
 
+	// Grants lists the nodes that may change the Volume, and what else they get for it.
+	// +optional
+	Grants Grants `json:"grants,omitzero"`
+	// ProposedBy is the node that has created the object, until the controller has accepted it.
+	ProposedBy string `json:"proposedBy,omitempty"`
+
 	// NamespaceUID distinguishes the volume's namespace from a later namespace with the same name.
 	NamespaceUID string `json:"namespaceUID,omitempty"`
 	// Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
@@ -153,6 +159,12 @@ type ClusterStatus struct {
 	Format int `json:"format,omitempty"`
 	// Copies is the number of in-sync replicas and the desired number, such as "3/3".
 	Copies string `json:"copies,omitempty"`
+	// ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
+	// only after 15 seconds.
+	ReplicaStates map[string]string `json:"replicaStates,omitempty"`
+	// Verification is the result of the last annotation remora.dev/verify.
+	// +optional
+	Verification Verification `json:"verification,omitzero"`
 	// Used is the percentage of the volume's size that is in use. It is at most a minute old while
 	// a pod uses the volume.
 	Used string `json:"used,omitempty"`
@@ -228,6 +240,10 @@ type ClusterPolicy struct {
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:items:Pattern=`^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$`
 	Namespaces []string `json:"namespaces,omitempty"`
+	// BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
+	// whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+	// +kubebuilder:validation:items:Pattern=`^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$`
+	BlockNamespaces []string `json:"blockNamespaces,omitempty"`
 	// Limits are the I/O limits of each volume. A change applies to running pods.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`

@@ -92,12 +92,14 @@ func TestEveryKindFollowsTheConventions(t *testing.T) {
 		require.NoError(t, yaml.Unmarshal([]byte(document), &crd))
 		for _, version := range crd.Spec.Versions {
 			root, kind := version.Schema.OpenAPIV3Schema, crd.Spec.Names.Kind
-			require.Subset(t, root.fields(kind), []string{kind + ".status.observedGeneration", kind + ".status.conditions"})
+			if slices.Contains(root.fields(kind), kind+".spec") { // a report has nothing to reconcile
+				require.Subset(t, root.fields(kind), []string{kind + ".status.observedGeneration", kind + ".status.conditions"})
+			}
 			require.Equal(t, []string{kind + ".metadata"}, root.undescribed(kind))
 			kinds++
 		}
 	}
-	require.Equal(t, 4, kinds)
+	require.Equal(t, 5, kinds)
 }
 
 func (s schema) undescribed(path string) (all []string) {

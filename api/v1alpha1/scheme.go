@@ -11,7 +11,8 @@ func AddToScheme(s *runtime.Scheme) error {
 	version := schema.GroupVersion{Group: Group, Version: Version}
 	s.AddKnownTypeWithName(version.WithKind(KindVolume), &VolumeObject{})
 	s.AddKnownTypeWithName(version.WithKind(KindVolume+"List"), &VolumeObjectList{})
-	s.AddKnownTypes(version, &Snapshot{}, &SnapshotSchedule{})
+	s.AddKnownTypes(version, &Snapshot{}, &SnapshotSchedule{}, &StorageReport{})
+	s.AddKnownTypeWithName(version.WithKind(KindStorageReport+"List"), &List[StorageReport]{})
 	s.AddKnownTypeWithName(version.WithKind(KindSnapshot+"List"), &List[Snapshot]{})
 	s.AddKnownTypeWithName(version.WithKind(KindSnapshotSchedule+"List"), &List[SnapshotSchedule]{})
 	metav1.AddToGroupVersion(s, version)

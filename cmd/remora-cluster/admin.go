@@ -19,7 +19,7 @@ import (
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
 		rebalanceCommand(), moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
-		standbyCommand(), warmCommand(), migrateCommand()}
+		standbyCommand(), warmCommand(), migrateCommand(), growCommand(), classCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.
@@ -85,6 +85,15 @@ func verifyCommand() *cobra.Command {
 	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return replicas.Verify(ctx, in, args[0], *scrub, *limit)
+	})
+}
+
+func growCommand() *cobra.Command {
+	c := &cobra.Command{Use: "grow VOLUME SIZE", Args: cobra.ExactArgs(2),
+		Short:   "Grow a volume or claim while it is in use, within its class and the namespace's budget",
+		Example: "  kubectl remora grow -n shop data-db-0 20Gi"}
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		return in.Grow(ctx, args[0], args[1])
 	})
 }
 

@@ -18,6 +18,9 @@ func doctorCommand() *cobra.Command {
 		Short: "Check the installation, nodes and volumes for problems and suggest fixes",
 		Long: `Check the installation, nodes and volumes for problems, and suggest a fix for each.
 
+A user who may not see the whole cluster gets the findings of one namespace from the controller: its
+waiting pods, its volumes, its backups and its budget. The command fails if it cannot check.
+
 With --bundle, the command also writes an archive for a bug report: objects, events, reports, Remora's
 logs and slow traces. It omits Secrets, keys, the environments, commands and logs of applications, and
 the names of files (docs/operate/troubleshooting.md#report-a-bug). With --namespace, it has the objects and
@@ -29,22 +32,30 @@ findings of that namespace and of the installation. The logs of Remora's own pod
 		if err := doctor.CheckFormat(*output); err != nil {
 			return err
 		}
-		all, err := cluster.Check(ctx, in.REST)
+		tenant := in.IsTenant(ctx)
+		all, err := examine(ctx, in, tenant)
 		if err != nil {
 			return err
-		}
-		// A single finding means that the API server is unreachable.
-		if len(all) > 1 {
-			all = append(all, in.Examine(ctx)...)
 		}
 		verdict := doctor.Report(in.Out, *output, all)
 		if !c.Flags().Changed("bundle") {
 			return verdict
 		}
-		if !c.Flags().Changed("namespace") {
+		if !c.Flags().Changed("namespace") && !tenant {
 			in.Namespace = ""
 		}
 		return cmp.Or(writeBundle(ctx, in, *bundle, all, c.ErrOrStderr()), verdict)
 	})
 	return progress.Wrap(c, "checking")
+}
+
+func examine(ctx context.Context, in *admin.Cluster, tenant bool) ([]doctor.Finding, error) {
+	if tenant {
+		return in.ExamineNamespace(ctx)
+	}
+	all, err := cluster.Check(ctx, in.REST)
+	if err == nil && len(all) > 1 { // a single finding means that the API server is unreachable
+		all = append(all, in.Examine(ctx)...)
+	}
+	return all, err
 }

@@ -55,17 +55,13 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 			if err := checkTenantFlags(cfg, cluster); err != nil {
 				return err
 			}
-			keys, err := kube.Keys{Client: client, Namespace: namespace}.WithService(keyService)
-			if err != nil {
-				return err
-			}
-			cfg.Reservations, cluster.KeyService = kube.Reservations{Client: client, Namespace: namespace}, keyService.Address != ""
+			cfg.Reservations = kube.Reservations{Client: client, Namespace: namespace}
 			if cluster.Address != "" {
 				cluster.API, cluster.Namespace, cluster.Pod = client, namespace, os.Getenv("POD_NAME")
-				cfg.Cluster, keys.Fallback = &cluster, v1alpha1.KeysNamespace
-				cluster.Escrow = keys
+				cfg.Cluster = &cluster
 			}
-			cfg.API, cfg.Keys, cfg.RefuseVolatile = client, keys, true
+			cfg.Confinement = &node.Confinement{API: client, Namespace: namespace, CacheDir: cluster.CacheDir, KeyService: keyService}
+			cfg.API, cfg.RefuseVolatile = client, true
 			return node.Run(cmd.Context(), cfg)
 		},
 	}
@@ -97,7 +93,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 	f.StringVar(&cluster.Address, "report-address", cluster.Address,
 		"HOST:PORT at which the controller queries replica health; empty limits volumes to one replica "+
 			"(default POD_IP of the environment, port 9444)")
-	f.StringVar(&cluster.KeyCache, "key-cache", "/run/remora",
+	f.StringVar(&cluster.CacheDir, "key-cache", "/run/remora",
 		"in-memory directory that caches volume keys and bucket settings for API server outages")
 	f.StringArrayVar(&cfg.Disks, "disk", nil, "`PATH[:TAG,...]` at which a disk for new replicas is mounted, with tags "+
 		"that classes can select (repeatable; default: --root; see docs/operate/disks.md)")
@@ -118,7 +114,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 		"the annotation "+v1alpha1.AnnotationBucketBudget)
 	addBudgetFlags(c, &cfg.Budgets)
 	addKeyServiceFlags(c, &keyService)
-	f.StringVar(&namespace, "namespace", "remora-system", "namespace of the Secrets that hold the volume keys")
+	f.StringVar(&namespace, "namespace", "remora-system", "namespace in which Remora is installed")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "path to a kubeconfig file; empty uses the in-cluster configuration")
 	logging.Add(c, telemetry.LogJSON)
 	return c

@@ -185,6 +185,9 @@ func (s *space) tryApply(manifest string) error {
 	if !strings.Contains(manifest, "kind: Namespace") {
 		args = append(args, "-n", s.name)
 	}
+	if asksForBlock.MatchString(manifest) {
+		s.allowBlock()
+	}
 	if *offline {
 		inject := exec.CommandContext(s.t.Context(), filepath.Join(s.k.root, "bin", "remora"), "inject", "--mode=node", "--image="+*remoraName, "-f", "-")
 		inject.Stdin = strings.NewReader(manifest)

@@ -185,6 +185,7 @@ patches:
 	}
 	if k.lacksPolicies {
 		text += "- {target: {kind: ValidatingAdmissionPolicy.*}, patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'}\n"
+		text += "- {target: {name: remora-edit-volumes}, patch: '{$patch: delete, apiVersion: v1, kind: Any, metadata: {name: any}}'}\n"
 	}
 	return os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o644)
 }

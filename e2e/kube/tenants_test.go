@@ -35,11 +35,15 @@ func (s *space) metricsToken() string {
 
 // scrape gets /metrics from a pod of the local cluster. The token may be empty.
 func (s *space) scrape(address, token string) (code int, body string) {
+	return s.scrapePath(address, "/metrics", token)
+}
+
+func (s *space) scrapePath(address, path, token string) (code int, body string) {
 	s.t.Helper()
 	if i := strings.LastIndex(address, ":"); s.k.variant.IPv6 {
 		address = "[" + address[:i] + "]" + address[i:]
 	}
-	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+address+"/metrics", nil)
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "http://"+address+path, nil)
 	require.NoError(s.t, err)
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)

@@ -75,6 +75,9 @@
     verify:
       kind: annotation
       text: 'Each new value requests a comparison of the replicas, as `kubectl remora verify` does. A value that starts with `scrub` also reads all content.'
+    size:
+      kind: annotation
+      text: 'Requests a larger size for a volume without a claim, as `kubectl remora grow` does.'
     move:
       kind: annotation
       text: '`FROM TO` or `FROM TO:DISK` [moves a replica](../operate/placement.md#move-a-replica).'
@@ -95,6 +98,9 @@
       text: 'Marks an [adopted](../operate/operations.md#recover-from-a-lost-etcd) Volume that the next claim with its `spec.claim` gets.'
 - title: On other objects
   keys:
+    undelete:
+      kind: annotation
+      text: 'On a StorageReport: requests the recovery of a deleted volume. Set it with `kubectl remora undelete`.'
     evacuate:
       kind: taint of a node
       text: 'Moves all replicas off the node. Set it with `kubectl remora evacuate`.'
@@ -113,8 +119,8 @@
       kind: label of a StatefulSet
       text: 'Its replaced claim templates have passed the checks of the webhook.'
     volume:
-      kind: label of a Volume
-      text: 'The name of the annotated volume in its pod.'
+      kind: label of a Volume, annotation of a claim
+      text: 'The name of the annotated volume in its pod. On a new claim, `kubectl remora claim` names the Volume to bind.'
     slot:
       kind: label of a Volume
       text: 'The pod, or the position in a workload, whose volumes share a disk directory.'
@@ -169,6 +175,9 @@
     contact:
       kind: label of a ConfigMap
       text: 'The ConfigMap has the addresses and the CA of a node.'
+    requests:
+      kind: label of a ConfigMap
+      text: 'The ConfigMap has the public key of a node, and its requests for keys.'
     deleted:
       kind: label of a ConfigMap
       text: 'The ConfigMap is the tombstone of a deleted Volume.'

@@ -16,9 +16,11 @@
     DiskUnfit: The data directory is not on a persistent [local disk](../start/install.md#disk).
     FUSETimeout: Set the sysctl `fs.fuse.max_request_timeout=0`.
     KernelTooOld: Upgrade the [kernel](../start/install.md#kernel).
-    KeyUnavailable: The [key service](security.md#during-an-outage) is down, sealed or misconfigured.
+    KeyUnavailable: The [key service](security.md#during-an-outage) is down, sealed or misconfigured, or the controller has yet to deliver the key.
     KubeletApart: Remora and the kubelet see different directories. The message says which to share.
     NoSuitableDisk: No [disk](disks.md) of the node has the class's tags and enough uncommitted space.
+    NotGranted: The node waits for [a grant](security.md#grants). Check that a pod of the controller is ready.
+    WaitingForVolume: The controller's explanation of why the pod does not start or stop, with a fix.
     NotInjected: The sidecar is missing or modified, usually because the pod is older than its namespace's label. Save what the pod has written, and recreate it.
     NotOptedIn: Label the namespace `remora.dev/injection=enabled`.
     PeersUnreachable: Allow egress to port 9442 in `remora-system`.
@@ -93,6 +95,7 @@
     Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.
     TooFewNodes: Add nodes to get all replicas. If the nodes lack [unpromised space](disks.md#overcommit), the pod waits.
     VolumeAdopted, KeyRecovered: A node recreated a missing Volume object, or the Secret with its key.
+    ProposalRefused: A node created a Volume that no pod there asks for, and the controller deleted it. No data is affected.
     VolumeAssigned: The Volume now belongs to another claim.
     VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
     VolumeFillingUp, VolumeAlmostFull: See [Operations](operations.md#a-volume-is-filling-up).

@@ -1,6 +1,11 @@
 // Package finding defines the results of the checks that the doctor commands run.
 package finding
 
+import (
+	"slices"
+	"strings"
+)
+
 // Level is the severity of a finding.
 type Level string
 
@@ -18,4 +23,22 @@ type Finding struct {
 	Text  string `json:"text"`
 	// Fix is a command to run or a change to make. It is empty if no action is needed.
 	Fix string `json:"fix,omitempty"`
+	// Unchecked means that the check could not be made.
+	Unchecked bool `json:"unchecked,omitempty"`
+}
+
+// Namespace returns the namespace of the object that the finding is about, or "" if that has none. About
+// names such an object as NAMESPACE/NAME.
+func (f Finding) Namespace() string {
+	before, _, namespaced := strings.Cut(f.About, "/")
+	if !namespaced {
+		return ""
+	}
+	return before[strings.LastIndexByte(before, ' ')+1:]
+}
+
+// BySeverity orders findings with the most severe first.
+func BySeverity(a, b Finding) int {
+	order := []Level{Stops, Warns, Fine}
+	return slices.Index(order, a.Level) - slices.Index(order, b.Level)
 }

@@ -41,6 +41,12 @@ func Generate() (Public, []byte, error) {
 	return public, fmt.Appendf(nil, "# recoveryKey: %s\n%s\n", public, encode(privatePrefix, b)), err
 }
 
+// Derive returns the private key for a secret seed.
+func Derive(seed [32]byte) Private {
+	key, _ := kem().DeriveKeyPair(seed[:]) // any seed of this size is valid
+	return Private{key}
+}
+
 // encode formats a key with a checksum. Any 32 bytes are a valid public key, so without the
 // checksum a typo would go unnoticed until a recovery.
 func encode(prefix string, key []byte) string {

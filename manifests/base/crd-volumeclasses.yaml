@@ -62,6 +62,14 @@ spec:
           spec:
             description: Spec holds the settings of a class.
             properties:
+              blockNamespaces:
+                description: |-
+                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
+                  whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+                items:
+                  pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
+                  type: string
+                type: array
               bucket:
                 description: Bucket is where snapshots are stored. Pods created before
                   it was set must be restarted.

@@ -488,6 +488,39 @@ spec:
                   accept-loss name it. It is unrelated to metadata.generation.
                 format: int64
                 type: integer
+              grants:
+                description: Grants lists the nodes that may change the Volume, and
+                  what else they get for it.
+                properties:
+                  classes:
+                    description: Classes lists the VolumeClasses whose bucket credentials
+                      the nodes of the replicas get.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  from:
+                    description: From is the source of an unfinished restore, whose
+                      key the restoring node gets.
+                    type: string
+                  generation:
+                    description: Generation is status.generation at the time of the
+                      signature.
+                    format: int64
+                    type: integer
+                  nodes:
+                    description: |-
+                      Nodes lists the nodes that may change the Volume: those of its replicas, and those of the pods that
+                      use it or are about to.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  signature:
+                    description: Signature lets a node prove its grant if the Volume
+                      is lost, or rolled back by a restore of etcd.
+                    type: string
+                type: object
               group:
                 description: Group is the ID of the Raft group. For a volume with
                   standbys, it is also this site's token.
@@ -701,11 +734,22 @@ spec:
                 description: Phase is empty until the first replicas exist, and then
                   Bootstrapping, Ready or Deleted.
                 type: string
+              proposedBy:
+                description: ProposedBy is the node that has created the object, until
+                  the controller has accepted it.
+                type: string
               remote:
                 description: |-
                   Remote means that the pod in OwnerPod has a remote mount, and is the only client. A keeper then owns
                   the volume, and OwnerNode is that keeper's node.
                 type: boolean
+              replicaStates:
+                additionalProperties:
+                  type: string
+                description: |-
+                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
+                  only after 15 seconds.
+                type: object
               replicas:
                 description: Replicas is the number of replicas that the volume is
                   being brought to. 0 means 1.
@@ -971,6 +1015,31 @@ spec:
                 description: UsedInodes is the percentage of the volume's inodes that
                   is in use.
                 type: string
+              verification:
+                description: Verification is the result of the last annotation remora.dev/verify.
+                properties:
+                  healed:
+                    description: Healed is the number of repaired blocks.
+                    format: int64
+                    type: integer
+                  index:
+                    description: Index is the log position at which the replicas were
+                      compared.
+                    format: int64
+                    type: integer
+                  problems:
+                    description: Problems has one sentence for each problem.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  request:
+                    description: Request is the value of the annotation remora.dev/verify.
+                    type: string
+                  same:
+                    description: Same is set if all replicas were the same.
+                    type: boolean
+                type: object
               witness:
                 description: Witness is the node of the witness, if there is one.
                 type: string

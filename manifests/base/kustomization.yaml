@@ -8,6 +8,7 @@ resources:
 - crd-volumeclasses.yaml
 - crd-volumes.yaml
 - crd-snapshots.yaml
+- crd-reports.yaml
 - csidriver.yaml
 - claims.yaml
 - rbac-node.yaml

@@ -28,8 +28,92 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: volume-status.remora.dev, labels: {app.kubernetes.io/component: copies}}
 spec: {policyName: volume-status.remora.dev, validationActions: [Deny]}
 ---
-# A node plugin may only write its own node's entry in the address book. The node name comes from
-# the plugin's service account token, where the API server records it.
+# A node plugin may change only the Volumes that are granted to its node, and what it creates is a proposal
+# to the controller. The node's name comes from the plugin's token, where the API server records it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: volume-grants.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [remora.dev], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: [volumes]}]
+  matchConditions:
+  - {name: a-node-plugin, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-node'"}
+  variables:
+  - {name: node, expression: "request.userInfo.extra['authentication.kubernetes.io/node-name'][0]"}
+  - {name: was, expression: "oldObject.?status.orValue({})"}
+  - {name: now, expression: "object.?status.orValue({})"}
+  validations:
+  - expression: "oldObject != null || variables.now.?proposedBy.orValue('') == variables.node"
+    reason: Forbidden
+    message: a node plugin must set status.proposedBy of a new Volume to its own node; if it is being upgraded, the next one does
+  - expression: >-
+      oldObject == null || !has(variables.was.proposedBy) && (
+      variables.node in variables.was.?grants.?nodes.orValue([]) + variables.was.?nodes.orValue([]) ||
+      variables.node == variables.was.?assignedNode.orValue('') ||
+      ['members', 'garbage', 'clients'].exists(list, variables.was[?list].orValue([]).exists(item, item.node == variables.node)))
+    reason: Forbidden
+    messageExpression: "'node ' + variables.node + ' has no grant for this Volume'"
+  - expression: >-
+      oldObject == null ||
+      ['class', 'reclaim', 'keepFor', 'claim', 'from', 'fs', 'limits'].all(f, object.spec[?f] == oldObject.spec[?f]) &&
+      ['grants', 'proposedBy', 'importedFrom'].all(f, variables.now[?f] == variables.was[?f]) &&
+      variables.now.?id.orValue(object.metadata.uid) == variables.was.?id.orValue(object.metadata.uid) &&
+      variables.now.?generation.orValue(0) >= variables.was.?generation.orValue(0) &&
+      (!has(variables.now.source) || ['kind', 'namespace', 'name'].all(f, variables.now.source[?f] == variables.was.?source[?f])) &&
+      (!variables.now.?standby.?of.hasValue() || variables.now.standby.?of == variables.was.?standby.?of) &&
+      ['remora.dev/revert', 'remora.dev/revert-with'].all(a, object.metadata.?annotations[?a] == oldObject.metadata.?annotations[?a]) &&
+      object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+      oldObject.metadata.?finalizers.orValue([]).all(f, f in object.metadata.?finalizers.orValue([]))
+    reason: Forbidden
+    message: a node plugin may not change the identity, class, source, retention or grants of a Volume
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: volume-grants.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: volume-grants.remora.dev, validationActions: [Deny]}
+---
+# Users with the role edit may delete their Volumes, and submit requests in annotations. The role is in this
+# file because it is safe only with the policy below, which limits everyone who lacks the verb update.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: remora-edit-volumes
+  labels: {rbac.authorization.k8s.io/aggregate-to-edit: "true", app.kubernetes.io/component: copies}
+rules:
+- {apiGroups: [remora.dev], resources: [volumes], verbs: [patch, delete]}
+- {apiGroups: [remora.dev], resources: [storagereports], verbs: [patch]}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: volume-requests.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [remora.dev], apiVersions: ["*"], operations: [UPDATE], resources: [volumes]}]
+  matchConditions:
+  - name: not-remora
+    expression: "!request.userInfo.username.startsWith('system:serviceaccount:remora-system:remora-')"
+  - name: a-tenant
+    expression: "!authorizer.group('remora.dev').resource('volumes').namespace(request.namespace).name(request.name).check('update').allowed()"
+  variables:
+  - {name: requests, expression: "['remora.dev/verify', 'remora.dev/size', 'remora.dev/revert', 'remora.dev/revert-with']"}
+  validations:
+  - expression: >-
+      [object, oldObject].all(o, dyn(o.spec).all(f, f == 'reclaim' || object.spec[?f] == oldObject.spec[?f]) &&
+      o.metadata.?annotations.orValue({}).all(a, a in variables.requests ||
+      object.metadata.?annotations[?a] == oldObject.metadata.?annotations[?a])) &&
+      ['labels', 'finalizers', 'ownerReferences'].all(f, object.metadata[?f] == oldObject.metadata[?f]) &&
+      object.?status == oldObject.?status
+    reason: Forbidden
+    message: >-
+      only an administrator may change the placement, class or size of a Volume; allowed: spec.reclaim, and the commands
+      kubectl remora grow, verify and snapshot revert
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: volume-requests.remora.dev, labels: {app.kubernetes.io/component: copies}}
+spec: {policyName: volume-requests.remora.dev, validationActions: [Deny]}
+---
+# A node plugin may only write its own node's entry in the address book, and its own requests for keys.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: address-book.remora.dev, labels: {app.kubernetes.io/component: copies}}
@@ -38,11 +122,14 @@ spec:
     resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [configmaps]}]
   matchConditions:
   - {name: a-node-plugin, expression: "request.userInfo.username == 'system:serviceaccount:remora-system:remora-node'"}
+  variables:
+  - {name: node, expression: "request.userInfo.extra['authentication.kubernetes.io/node-name'][0]"}
   validations:
   - expression: >-
-      object.metadata.name.startsWith('budget.') && !('remora.dev/contact' in object.metadata.labels) ||
-      object.metadata.name == 'node.' + request.userInfo.extra['authentication.kubernetes.io/node-name'][0]
-    message: a node plugin may only write the address book entry (ConfigMap node.NAME) of its own node
+      object.metadata.name == 'node.' + variables.node ||
+      !('remora.dev/contact' in object.metadata.?labels.orValue({})) &&
+      (object.metadata.name.startsWith('budget.') || object.metadata.name == 'requests.' + variables.node)
+    message: a node plugin may only write the address book entry (ConfigMap node.NAME) and the requests of its own node
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

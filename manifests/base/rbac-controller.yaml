@@ -42,7 +42,17 @@ rules:
 - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
 # To mark a failed-over pod as Failed, which a Job with a failure policy waits for.
 - {apiGroups: [""], resources: [pods/status], verbs: [patch]}
-- {apiGroups: [""], resources: [events], verbs: [create]}
+# To record events, and to explain to tenants why their pods and workloads wait.
+- {apiGroups: [""], resources: [events], verbs: [list, watch, create]}
+- {apiGroups: [remora.dev], resources: [storagereports], verbs: [list, watch, create, delete]}
+- {apiGroups: [remora.dev], resources: [storagereports/status], verbs: [update]}
+- {apiGroups: [storage.k8s.io], resources: [csinodes], verbs: [list, watch]}
+- {apiGroups: [apps], resources: [statefulsets, replicasets, daemonsets], verbs: [list]}
+- {apiGroups: [batch], resources: [jobs], verbs: [list]}
+# To find the volumes that a pod may use, and grant them to its node.
+- {apiGroups: [apps], resources: [replicasets], verbs: [get]}
+- {apiGroups: [""], resources: [replicationcontrollers], verbs: [get]}
+- {apiGroups: ["*"], resources: ["*/scale"], verbs: [get]}
 # To detect that a volume's workload was deleted, or that Remora is being uninstalled.
 - {apiGroups: [apps], resources: [statefulsets, deployments, daemonsets], verbs: [get]}
 - {apiGroups: [batch], resources: [jobs, cronjobs], verbs: [get]}
@@ -65,7 +75,7 @@ metadata: {name: remora-controller, namespace: remora-system, labels: {app.kuber
 rules:
 - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, create, update]}
 - {apiGroups: [""], resources: [configmaps], verbs: [list, watch, create, update, delete]}
-- {apiGroups: [""], resources: [secrets], verbs: [get, create, update, delete]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, update, delete]}
 - {apiGroups: [""], resources: [pods], verbs: [create]}
 - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [list, watch, create, update]}
 - {apiGroups: [storage.k8s.io], resources: [csistoragecapacities], verbs: [list, watch, create, update, delete]}
@@ -89,7 +99,6 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: remora-keys-reader, labels: {app.kubernetes.io/component: copies}}
 rules:
-- {apiGroups: [""], resources: [secrets], verbs: [get]}
 - {apiGroups: [""], resources: [configmaps], verbs: [list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -22,7 +22,8 @@ webhooks:
   - name: asks
     expression: >-
       (has(object.metadata.annotations) && object.metadata.annotations.exists(k, k.lowerAscii().contains('remora.dev/')) ||
-      has(object.spec.volumes) && object.spec.volumes.exists(v, has(v.persistentVolumeClaim) || has(v.ephemeral))) &&
+      has(object.spec.volumes) && object.spec.volumes.exists(v, has(v.persistentVolumeClaim) || has(v.ephemeral) ||
+      has(v.csi) && v.csi.driver == 'remora.dev')) &&
       (!has(object.metadata.annotations) || 'remora.dev/status' in object.metadata.annotations ||
       !('remora.dev/inject' in object.metadata.annotations) || object.metadata.annotations['remora.dev/inject'] != 'false')
   failurePolicy: Ignore

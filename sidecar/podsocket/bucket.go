@@ -40,6 +40,8 @@ type Bucket struct {
 	Namespaces []string `json:"namespaces,omitempty"`
 	// Paused is the class's status.bucket.paused.
 	Paused bool `json:"paused,omitempty"`
+	// Withheld means that the node has not got the credentials, because it has no volume that uses them.
+	Withheld bool `json:"withheld,omitempty"`
 	// Detached means that the class no longer refers to this bucket, whose settings come from a cache.
 	Detached bool `json:"detached,omitempty"`
 }
@@ -80,4 +82,10 @@ type Request struct {
 type Response struct {
 	ID string `json:"id"`
 	snapshotapi.Reply
+	// More means that the next Response with this ID continues the body.
+	More bool `json:"more,omitempty"`
 }
+
+// MetricsPath is the path of the Request for a sidecar's metrics. The body of its response has them in
+// Prometheus's delimited protobuf format, compressed with gzip.
+const MetricsPath = "/metrics"

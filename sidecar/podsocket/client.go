@@ -109,8 +109,14 @@ func (c Client) Restored(ctx context.Context, name string, outcome Outcome) erro
 
 // Respond sends the response to a Request. It does not retry.
 func (c Client) Respond(ctx context.Context, r Response) error {
-	_, err := call[result](ctx, c, respondRequest{c.envelope(OpRespond), r})
-	return err
+	const maxPart = 11 << 10 // fits in a request on the pod's socket, after base64 encoding
+	for rest := r.Body; ; {
+		n := min(len(rest), maxPart)
+		r.Body, r.More, rest = rest[:n], n < len(rest), rest[n:]
+		if _, err := call[result](ctx, c, respondRequest{c.envelope(OpRespond), r}); err != nil || !r.More {
+			return err
+		}
+	}
 }
 
 // BucketBudget implements KeeperHandler. It does not retry.

@@ -41,6 +41,8 @@ type View struct {
 	// DiskFormat is the format to which the process converts its disk directories. Zero means that they
 	// keep their format.
 	DiskFormat diskdir.Format `json:"diskFormat,omitempty"`
+	// APIServers lists the IP addresses of the API server, whose pod proxy may read the sidecar's status.
+	APIServers []string `json:"apiServers,omitempty"`
 	// MountLost means that a container of the pod has a mount or a raw device that will never work again.
 	MountLost bool `json:"mountLost,omitempty"`
 }

@@ -29,6 +29,7 @@ const (
 	Rebuilding = report.Rebuilding
 	Lost       = report.Lost
 	Missing    = report.Missing
+	Unknown    = report.Unknown
 )
 
 type (

@@ -24,6 +24,8 @@ type Contact struct {
 	Blocked string `json:"-"`
 	// Stranded lists the node's volume.Stranded, as JSON. It is usually empty.
 	Stranded string `json:"-"`
+	// Proofs lists a volume.GrantProof for each rolled-back Volume that the node may not repair, as JSON.
+	Proofs string `json:"-"`
 }
 
 // ContactName returns the name of a node's Contact ConfigMap.
@@ -33,17 +35,16 @@ func ContactName(node string) string { return "node." + node }
 func ParseContact(name string, data map[string]string) Contact {
 	return Contact{Node: strings.TrimPrefix(name, ContactName("")),
 		Authority: data["authority"], Keeper: data["keeper"], Plugin: data["plugin"], Pod: data["pod"], Blocked: data["blocked"],
-		Stranded: data["stranded"]}
+		Stranded: data["stranded"], Proofs: data["proofs"]}
 }
 
 // Data encodes the contact as ConfigMap data; see ParseContact.
 func (c Contact) Data() map[string]string {
 	data := map[string]string{"authority": c.Authority, "keeper": c.Keeper, "plugin": c.Plugin, "pod": c.Pod}
-	if c.Blocked != "" {
-		data["blocked"] = c.Blocked
-	}
-	if c.Stranded != "" {
-		data["stranded"] = c.Stranded
+	for field, list := range map[string]string{"blocked": c.Blocked, "stranded": c.Stranded, "proofs": c.Proofs} {
+		if list != "" {
+			data[field] = list
+		}
 	}
 	return data
 }

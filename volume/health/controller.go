@@ -1,14 +1,10 @@
 package health
 
 // Snapshot endpoints that a node plugin serves to the controller on Port. The controller
-// authenticates with a bearer token from field TokenField of the Secret TokenSecret in
-// v1alpha1.KeysNamespace.
+// authenticates with a client certificate.
 const (
 	SidecarPath = "/sidecar" // POST ?pod=UID&method=&path= forwards a request to a pod's sidecar
 	RelayPath   = "/relay"   // POST ?tenant= returns access to the tenant's bucket relay
-
-	TokenSecret = "controller-token"
-	TokenField  = "token"
 )
 
 // BucketChecks names a ConfigMap in v1alpha1.KeysNamespace. For each class with a bucket, the

@@ -11,6 +11,7 @@ const (
 	Rebuilding = "Rebuilding" // a state transfer is replacing corrupt or outdated metadata
 	Lost       = "Lost"       // the replica's disk is permanently lost
 	Missing    = "Missing"    // the replica was removed and has no replacement yet
+	Unknown    = "Unknown"    // the process that reports has no report from the replica
 )
 
 // Hosted is the status of one replica, as reported by the process that serves it.

@@ -207,7 +207,7 @@ func list(names []string) (text string) {
 func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot, want spec.Volume) ([]string, error) {
 	if slot.Name != "" {
 		v := &v1alpha1.VolumeObject{}
-		if err := p.volumes.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: slot.Volume(want.Name, slot.Name)}, v); apierrors.IsNotFound(err) {
+		if err := p.volumes.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: slot.Volume(want.Name, slot.Name)}, v); apierrors.IsNotFound(err) || volume.Proposed(v) {
 			return nil, nil
 		} else if err != nil {
 			return nil, err
@@ -221,7 +221,8 @@ func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot,
 	}
 	slots := map[int]*v1alpha1.VolumeObject{}
 	for i := range all.Items {
-		if n, ok := slot.Index(want.Name, all.Items[i].Name); ok && len(all.Items[i].Status.Members)+len(nodesOf(&all.Items[i], want.Engine)) > 0 {
+		if n, ok := slot.Index(want.Name, all.Items[i].Name); ok && !volume.Proposed(&all.Items[i]) &&
+			len(all.Items[i].Status.Members)+len(nodesOf(&all.Items[i], want.Engine)) > 0 {
 			slots[n] = &all.Items[i]
 		}
 	}

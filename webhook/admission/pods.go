@@ -43,6 +43,14 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	if err := json.Unmarshal(req.Object.Raw, &object); err != nil {
 		return admission.Errored(http.StatusBadRequest, err), failed
 	}
+	submitted, warnings := req.Object.Raw, []string(nil)
+	if h.mode == webhook.Node && isDebugCopy(&object.Metadata) {
+		var err error
+		if warnings, err = uninjectDebugCopy(&req); err != nil {
+			return admission.Errored(http.StatusBadRequest, err), failed
+		}
+		maps.DeleteFunc(object.Metadata.Annotations, func(key, _ string) bool { return webhook.NamesVolumes(key) })
+	}
 	provisioned, err := h.provisionedClaims(ctx, req)
 	if err != nil {
 		return admission.Errored(http.StatusInternalServerError, fmt.Errorf("remora: look up the pod's claims: %w", err)), failed
@@ -85,10 +93,10 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 		return admission.Allowed(""), unchanged // the claims may all belong to other drivers
 	case len(problems) > 0:
 		return refuse(problems), refused
-	case string(now) == string(req.Object.Raw):
+	case string(now) == string(submitted):
 		return admission.Allowed(""), unchanged
 	}
-	return admission.PatchResponseFromRaw(req.Object.Raw, now).WithWarnings(verdict.warnings...), injected
+	return admission.PatchResponseFromRaw(submitted, now).WithWarnings(append(warnings, verdict.warnings...)...), injected
 }
 
 // refuse returns a denial that lists all the problems.

@@ -199,3 +199,15 @@ func (p *parser) bucket(v *Volume, class Class) {
 		v.Bucket.AcceptDataLoss = true
 	}
 }
+
+// ClassesOf returns the classes of the annotated volumes that a pod's sidecar serves.
+func ClassesOf(pod *corev1.Pod) (classes []string) {
+	for _, arg := range cmp.Or(SidecarOf(pod), &corev1.Container{}).Args {
+		if flag, isVolume := strings.CutPrefix(arg, "--volume="); isVolume {
+			if v, err := ParseVolumeFlag(flag); err == nil { // the node plugin reports the error
+				classes = append(classes, v.Class)
+			}
+		}
+	}
+	return classes
+}

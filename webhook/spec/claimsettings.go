@@ -120,7 +120,7 @@ func (s ClaimSettings) asAnnotations(volume string) (annotations map[string]stri
 	}
 	// These have no equivalent on a pod.
 	claimsOnly := []string{v1alpha1.AnnotationSourceNamespace, v1alpha1.AnnotationRevert, v1alpha1.AnnotationRevertWith,
-		v1alpha1.AnnotationStandbyOf}
+		v1alpha1.AnnotationStandbyOf, v1alpha1.AnnotationVolume}
 	known = append(known, claimsOnly...)
 	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
 		if slices.Contains(claimsOnly, key) {

@@ -82,6 +82,8 @@ type Class struct {
 	// Namespaces may create volumes of the class; see CheckNamespace. DiskTags are the tags that the
 	// disk of each replica must have.
 	Namespaces, DiskTags []string
+	// BlockNamespaces may create block volumes of the class; see CheckBlock.
+	BlockNamespaces []string
 	// MayBeRemote is set for locality "preferred".
 	MayBeRemote bool
 	// NodeSelector and WitnessNodeSelector are those of the VolumeClass; see Selects.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
@@ -43,6 +44,7 @@ type Cluster struct {
 func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error) {
 	cfg = rest.CopyConfig(cfg)
 	cfg.QPS, cfg.Timeout = -1, 30*time.Second
+	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return denials{next} })
 	objects, err := controller.NewClient(cfg)
 	if err != nil {
 		return nil, err

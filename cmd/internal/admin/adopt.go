@@ -20,6 +20,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/undelete"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -158,7 +159,9 @@ func (c *Cluster) request(ctx context.Context, v rules.StrandedVolume, abandon b
 	if err == nil && !abandon {
 		in := *c
 		in.Namespace = v.Namespace
-		_, err = in.checkVacant(ctx, v.Name)
+		if _, err = in.liveNamespace(ctx); err == nil {
+			err = undelete.Vacate(ctx, c.Objects, v.Namespace, v.Name)
+		}
 	}
 	for key, add := range map[string]bool{v1alpha1.AnnotationAdopt: !abandon, v1alpha1.AnnotationAbandon: abandon} {
 		if err != nil || add == volume.Lists(namespace, key, v.ID) {
@@ -183,7 +186,7 @@ func (c *Cluster) awaitAdopted(ctx context.Context, pending map[string]rules.Str
 		var all v1alpha1.VolumeObjectList
 		err := c.Objects.List(ctx, &all, client.InNamespace(c.Namespace))
 		for _, o := range all.Items {
-			if _, ours := pending[o.ID()]; ours {
+			if _, ours := pending[o.ID()]; ours && !volume.Proposed(&o) {
 				delete(pending, o.ID())
 				c.PrintLine("%s/%s is recovered; %s", o.Namespace, o.Name, c.nextStep(ctx, &o))
 			}

@@ -6,26 +6,9 @@ import (
 	"strings"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume/report"
 )
-
-// bucketScrubs reports the volumes with lost packs, and those whose packs are not verified in time.
-func (e *examination) bucketScrubs() {
-	for _, o := range e.Volumes {
-		for _, m := range o.Status.Members {
-			scrub := e.Replica(o, m).BucketScrub
-			if scrub == nil {
-				continue
-			}
-			if text, fix := scrub.Problem(); text != "" {
-				e.add(doctor.Warns, aboutVolume(o), text, fix)
-				break
-			}
-		}
-	}
-}
 
 // ScrubResults maps the IDs of volumes with lost packs to what their replicas report.
 type ScrubResults map[string]report.BucketScrub

@@ -53,7 +53,9 @@ func (c *Cluster) withoutOtherNamespaces(ctx context.Context, system string, all
 		return all, nil
 	}
 	var namespaces corev1.NamespaceList
-	if err := c.Objects.List(ctx, &namespaces); err != nil {
+	if err := c.Objects.List(ctx, &namespaces); err != nil && c.IsTenant(ctx) { // who has only its own findings
+		return all, nil
+	} else if err != nil {
 		return nil, err
 	}
 	others := map[string]bool{}

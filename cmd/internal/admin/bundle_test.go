@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -24,7 +25,7 @@ func TestReportsOfOneNamespaceNameNoOther(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, kept, got)
 
-	s := healthy()
+	s := diagnosistest.Healthy()
 	report := s.Nodes["n1"].Report
 	report.Volumes = []string{"bank", s.Volumes[0].ID()}
 	report.Replicas[health.ReplicaKey("bank", "1")], report.Blocked = health.Replica{}, []health.Blocked{{Volume: "bank"}}

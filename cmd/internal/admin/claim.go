@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/claims"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -28,23 +29,40 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 		return err
 	}
 	name = cmp.Or(name, o.Spec.Claim, o.Name)
-	if err := c.checkClaimable(ctx, o, storageClass); err != nil {
+	if err := cmp.Or(c.CheckStorageClass(ctx, storageClass), claims.CheckClaimable(o)); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
-	}
-	pv, err := c.freePV(ctx, o, name)
-	if err != nil {
-		return err
 	}
 	mode := corev1.ReadWriteOnce
 	if o.Spec.Sharing != "" {
 		mode = corev1.ReadWriteMany
 	}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name},
-		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeName: cmp.Or(pv.Name, "remora-"+o.ID()),
-			VolumeMode:  pvc.ModeOf(o),
+		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeMode: pvc.ModeOf(o),
 			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(o.Spec.Size)}}}
-	if err := c.createClaim(ctx, claim); err != nil {
+	if pv, err := c.freePV(ctx, o, name); apierrors.IsForbidden(err) { // the controller writes the PersistentVolume
+		claim.Annotations = map[string]string{v1alpha1.AnnotationVolume: o.Name}
+		if err := c.createClaim(ctx, claim); err != nil {
+			return err
+		}
+	} else if err != nil {
+		return err
+	} else if err := c.bind(ctx, o, claim, pv); err != nil {
+		return err
+	}
+	if err := c.awaitBound(ctx, o, claim); err != nil {
+		return err
+	}
+	c.PrintLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount "+
+		"this claim to use the Volume", c.Namespace, name, o.Name)
+	return c.printSiblings(ctx, o)
+}
+
+// bind creates a claim, and reserves a PersistentVolume of the Volume for it. pv is empty if there is none yet.
+func (c *Cluster) bind(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) error {
+	claim.Spec.VolumeName = cmp.Or(pv.Name, "remora-"+o.ID())
+	err := c.createClaim(ctx, claim)
+	if err != nil {
 		return err
 	}
 	bound := pvc.NewPersistentVolume(claim.Spec.VolumeName, o, claim, corev1.PersistentVolumeReclaimRetain)
@@ -57,12 +75,7 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if err != nil {
 		return fmt.Errorf("write PersistentVolume %s: %w", bound.Name, err)
 	}
-	if err := c.awaitBound(ctx, o, claim); err != nil {
-		return err
-	}
-	c.PrintLine("claim %s/%s is bound to Volume %s, with reclaim policy Retain; new pods must mount "+
-		"this claim to use the Volume", c.Namespace, name, o.Name)
-	return c.printSiblings(ctx, o)
+	return nil
 }
 
 // CheckStorageClass returns an error unless a StorageClass is one of Remora's.
@@ -74,20 +87,6 @@ func (c *Cluster) CheckStorageClass(ctx context.Context, storageClass string) er
 	case sc.Provisioner != pvc.Driver:
 		return fmt.Errorf("invalid --storage-class %q; allowed: a StorageClass with the provisioner %s; "+
 			"fix: choose one from kubectl get storageclasses", storageClass, pvc.Driver)
-	}
-	return nil
-}
-
-func (c *Cluster) checkClaimable(ctx context.Context, o *v1alpha1.VolumeObject, storageClass string) error {
-	switch err := c.CheckStorageClass(ctx, storageClass); {
-	case err != nil:
-		return err
-	case o.DeletionTimestamp != nil || o.Status.Phase == v1alpha1.VolumeDeleted:
-		return fmt.Errorf("volume %s is deleted", o.Name)
-	case rules.EngineLocal(o):
-		return fmt.Errorf("volume %s has engine local, which does not support claims; fix: copy its files to a new claim", o.Name)
-	case o.Status.Phase != v1alpha1.VolumeReady && o.Spec.Claim == "":
-		return fmt.Errorf("volume %s has no data yet; fix: create an ordinary claim instead", o.Name)
 	}
 	return nil
 }
@@ -109,9 +108,8 @@ func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim st
 	case pv.Status.Phase == corev1.VolumeBound && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Name != claim:
 		return nil, fmt.Errorf("volume %s belongs to claim %s; fix: use that claim, or set the reclaim policy of "+
 			"PersistentVolume %s to Retain and delete the claim first", o.Name, pv.Spec.ClaimRef.Name, pv.Name)
-	case pv.DeletionTimestamp != nil || pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete:
-		return nil, fmt.Errorf("volume %s has PersistentVolume %s, which is being deleted or has the reclaim policy "+
-			"Delete; nothing was changed", o.Name, pv.Name)
+	case claims.CheckRetained(o, pv) != nil:
+		return nil, fmt.Errorf("%w; nothing was changed", claims.CheckRetained(o, pv))
 	default:
 		return pv, nil
 	}
@@ -119,15 +117,16 @@ func (c *Cluster) freePV(ctx context.Context, o *v1alpha1.VolumeObject, claim st
 
 // createClaim creates a claim, or reads it if an earlier call has created it.
 func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
-	pv := claim.Spec.VolumeName
+	pv, wanted := claim.Spec.VolumeName, claim.Annotations[v1alpha1.AnnotationVolume]
 	err := c.Objects.Create(ctx, claim)
-	if err == nil {
+	if err == nil && pv != "" {
 		return c.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, []byte(pvc.ManageOnlyVolumeName)))
 	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
 	*claim = corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: claim.Name}}
-	if err = c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil && claim.Spec.VolumeName != pv {
+	if err = c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil &&
+		(pv != "" && claim.Spec.VolumeName != pv || pv == "" && claim.Annotations[v1alpha1.AnnotationVolume] != wanted) {
 		return fmt.Errorf("claim %s already exists; fix: give another name as the second argument, or delete the "+
 			"claim if you do not need its data; nothing was changed", claim.Name)
 	}
@@ -137,6 +136,11 @@ func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolum
 func (c *Cluster) awaitBound(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim) error {
 	done, err := Await(ctx, requestTimeout, func() (bool, error) {
 		err := cmp.Or(c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim), c.Objects.Get(ctx, client.ObjectKeyFromObject(o), o))
+		if claim.Spec.VolumeName == "" && err == nil {
+			if why, _ := c.lastWarning(ctx, claim, "ProvisioningFailed"); why != "" {
+				return false, fmt.Errorf("%s; to give up: kubectl -n %s delete pvc %s", why, claim.Namespace, claim.Name)
+			}
+		}
 		return claim.Status.Phase == corev1.ClaimBound && o.Labels[pvc.LabelUID] == string(claim.UID), err
 	})
 	if err == nil && !done {

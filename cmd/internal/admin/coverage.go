@@ -16,70 +16,16 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/internal/plain"
-	"github.com/remora-storage/remora/volume"
 )
-
-// The states of a volume's backup.
-const (
-	coverageNone    = "None"    // no snapshot is stored
-	coverageOverdue = "Overdue" // the newest snapshot is older than its schedule allows
-	coverageCorrupt = "Corrupt" // the newest snapshot uses packs that the bucket has lost
-	coverageCurrent = "Current"
-)
-
-// volumeCoverage is one row of `kubectl remora snapshot coverage`.
-type volumeCoverage struct {
-	Namespace string `json:"namespace"`
-	Volume    string `json:"volume"`
-	Claim     string `json:"claim,omitempty"`
-	Class     string `json:"class"`
-	State     string `json:"state"`
-	v1alpha1.BackupStatus
-	id string
-}
-
-// coverageOf returns the backup state of the volumes that have data. classes is nil if it is unknown.
-func coverageOf(volumes []*v1alpha1.VolumeObject, classes map[string]v1alpha1.VolumeClassSpec, now time.Time) (all []volumeCoverage) {
-	for _, o := range volumes {
-		if !volume.NeedsBackup(o) || o.Spec.Class == v1alpha1.LocalBucketName { // which holds the backups
-			continue
-		}
-		v := volumeCoverage{o.Namespace, o.Name, o.Spec.Claim, o.Spec.Class, coverageCurrent, o.Status.Backup, o.ID()}
-		overdue := v.Overdue(now)
-		if v.RecoveryPoint.IsZero() {
-			v.State = coverageNone
-		} else if overdue {
-			v.State = coverageOverdue
-		}
-		switch class := classes[v.Class]; {
-		case v.Message != "":
-		case overdue:
-			v.Message = "a snapshot was expected by " + v.Deadline.UTC().Format(time.RFC3339)
-		case v.Schedule != "" && v.State == coverageNone:
-			v.Message = "the first snapshot is expected by " + v.Deadline.UTC().Format(time.RFC3339)
-		case v.Schedule != "":
-		case classes != nil && class.Bucket.URL == "" && v.State == coverageNone:
-			v.Message = "VolumeClass " + v.Class + " has no bucket"
-		case class.Ship != "":
-			v.Message = "no schedule covers the volume, but its class ships the log"
-		default:
-			v.Message = "no schedule covers the volume"
-		}
-		all = append(all, v)
-	}
-	slices.SortFunc(all, func(a, b volumeCoverage) int {
-		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(cmp.Or(a.Claim, a.Volume), cmp.Or(b.Claim, b.Volume)))
-	})
-	return all
-}
 
 // markCorrupt corrects the state of the volumes whose newest snapshot would not restore.
-func markCorrupt(all []volumeCoverage, scrubs ScrubResults) {
+func markCorrupt(all []diagnosis.Coverage, scrubs ScrubResults) {
 	for i, v := range all {
-		if scrub := scrubs[v.id]; scrub.Lost > 0 && v.State != coverageNone {
+		if scrub := scrubs[v.ID]; scrub.Lost > 0 && v.State != diagnosis.CoverageNone {
 			text, fix := scrub.Problem()
-			all[i].State, all[i].Message = coverageCorrupt, text+"; fix: "+fix
+			all[i].State, all[i].Message = diagnosis.CoverageCorrupt, text+"; fix: "+fix
 		}
 	}
 }
@@ -99,15 +45,15 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 	}
 	var state rules.State
 	_ = controller.ReadClasses(ctx, from, &state) // they only refine the messages
-	all, counts := coverageOf(pointers(list.Items), state.Classes, time.Now()), map[string]int{}
+	all, counts := diagnosis.CoverageOf(diagnosis.Pointers(list.Items), state.Classes, time.Now()), map[string]int{}
 	markCorrupt(all, c.ScrubResults(ctx))
-	listed := []volumeCoverage{}
+	listed := []diagnosis.Coverage{}
 	for _, v := range all {
-		if counts[v.State]++; showAll || v.State != coverageCurrent {
+		if counts[v.State]++; showAll || v.State != diagnosis.CoverageCurrent {
 			listed = append(listed, v)
 		}
 	}
-	if uncovered = len(all) - counts[coverageCurrent]; asJSON {
+	if uncovered = len(all) - counts[diagnosis.CoverageCurrent]; asJSON {
 		return uncovered, c.PrintJSON(map[string]any{"volumes": listed})
 	}
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
@@ -122,7 +68,7 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 		plain.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", v.Namespace, cmp.Or(v.Claim, v.Volume), v.State, point, cmp.Or(v.Schedule, "-"), v.Message)
 	}
 	plain.Fprintf(t, "Volumes: %d current, %d overdue, %d corrupt, %d without a snapshot.\n",
-		counts[coverageCurrent], counts[coverageOverdue], counts[coverageCorrupt], counts[coverageNone])
+		counts[diagnosis.CoverageCurrent], counts[diagnosis.CoverageOverdue], counts[diagnosis.CoverageCorrupt], counts[diagnosis.CoverageNone])
 	return uncovered, t.Flush()
 }
 
@@ -135,26 +81,10 @@ func examineCoverage(ctx context.Context, from client.Reader, s *rules.State) (a
 	if err := from.List(ctx, &schedules); err != nil {
 		return unreadable("snapshot schedules", err)
 	}
-	for _, o := range schedules.Items {
-		if !o.Spec.Suspend && o.Status.Message != "" {
-			all = append(all, doctor.Finding{Level: doctor.Warns, About: "schedule " + o.Namespace + "/" + o.Name, Text: o.Status.Message,
-				Fix: "remove the cause; to see which volumes are affected: kubectl remora snapshot coverage --all -n " + o.Namespace})
-		}
-	}
-	troubled := slices.DeleteFunc(slices.Clone(s.Volumes), func(o *v1alpha1.VolumeObject) bool {
-		return o.Status.Backup.Message == "" && !o.Status.Backup.Overdue(s.Now)
-	})
-	rows := coverageOf(troubled, s.Classes, s.Now)
-	for _, v := range rows[:min(len(rows), maxCoverageFindings)] {
-		name, state := cmp.Or(v.Claim, v.Volume), "has no snapshot"
-		if v.State != coverageNone {
-			state = "has had no snapshot since " + v.RecoveryPoint.UTC().Format(time.RFC3339)
-		}
-		all = append(all, doctor.Finding{Level: doctor.Warns, About: "volume " + v.Namespace + "/" + name, Text: state + ": " + v.Message,
-			Fix: fmt.Sprintf("remove the cause; to see the attempts: kubectl remora snapshot list %s -n %s", name, v.Namespace)})
-	}
+	missed := diagnosis.MissedSnapshots(s)
+	all = append(diagnosis.Schedules(schedules.Items), missed[:min(len(missed), maxCoverageFindings)]...)
 	scheduled := slices.ContainsFunc(s.Volumes, func(o *v1alpha1.VolumeObject) bool { return o.Status.Backup.Schedule != "" })
-	if more := len(rows) - maxCoverageFindings; more > 0 {
+	if more := len(missed) - maxCoverageFindings; more > 0 {
 		all = append(all, doctor.Finding{Level: doctor.Warns, About: "snapshots", Text: fmt.Sprintf("%d more volumes miss scheduled snapshots", more),
 			Fix: "list them: kubectl remora snapshot coverage --all"})
 	} else if scheduled && len(all) == 0 {

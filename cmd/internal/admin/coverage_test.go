@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
@@ -53,9 +54,9 @@ func TestCoverageAndItsFindings(t *testing.T) {
 
 func TestLostPacksAreShownWithTheSnapshots(t *testing.T) {
 	scrubs := ScrubResults{"lost": {Lost: 1}, "repaired": {Damaged: 1, NewestDamaged: 4}}
-	rows := []volumeCoverage{{id: "lost", State: coverageCurrent}, {id: "repaired", State: coverageCurrent}}
+	rows := []diagnosis.Coverage{{ID: "lost", State: diagnosis.CoverageCurrent}, {ID: "repaired", State: diagnosis.CoverageCurrent}}
 	markCorrupt(rows, scrubs)
-	require.Equal(t, []string{coverageCorrupt, coverageCurrent}, []string{rows[0].State, rows[1].State})
+	require.Equal(t, []string{diagnosis.CoverageCorrupt, diagnosis.CoverageCurrent}, []string{rows[0].State, rows[1].State})
 	require.NotEmpty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "lost", Number: 9}))
 	require.NotEmpty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 4}))
 	require.Empty(t, scrubs.Warning(v1alpha1.SnapshotVolume{ID: "repaired", Number: 5}))

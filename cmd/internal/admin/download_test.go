@@ -7,6 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/report"
 )
@@ -23,7 +25,7 @@ func TestStatusAndDoctorShowADownload(t *testing.T) {
 		report.DownloadSourceLost:    {doctor.Warns, "missing or corrupt", true},
 		report.DownloadDiskFull:      {doctor.Warns, "disk is full", true},
 	} {
-		s := healthy()
+		s := diagnosistest.Healthy()
 		replicas := s.Nodes["n2"].Report.Replicas
 		for key, r := range replicas {
 			r.Missing = 1500 << 20
@@ -33,12 +35,11 @@ func TestStatusAndDoctorShowADownload(t *testing.T) {
 		}
 		const progress = "downloading its source snapshot: 548 of 2048 MiB at 5.0 MiB/s, 5m0s left"
 
-		e := &examination{State: s}
-		e.downloads()
-		require.Len(t, e.findings, 1)
-		require.Equal(t, want.level, e.findings[0].Level)
-		require.Contains(t, e.findings[0].Text, "node n2 is "+progress)
-		require.Contains(t, e.findings[0].Text, want.cause)
+		findings := diagnosis.Downloads(s)
+		require.Len(t, findings, 1)
+		require.Equal(t, want.level, findings[0].Level)
+		require.Contains(t, findings[0].Text, "node n2 is "+progress)
+		require.Contains(t, findings[0].Text, want.cause)
 
 		var table strings.Builder
 		v := StatusOf(s.Volumes[0], s)
@@ -51,19 +52,18 @@ func TestStatusAndDoctorShowADownload(t *testing.T) {
 }
 
 func TestADownloadWithoutAQuorumIsPaused(t *testing.T) {
-	s := healthy()
+	s := diagnosistest.Healthy()
 	o := s.Volumes[0]
 	o.Status.Copies = "0/3"
-	reports(status.Syncing)(s, "n1")
-	down(s, "n2")
-	down(s, "n3")
+	diagnosistest.Reports(status.Syncing)(s, "n1")
+	diagnosistest.Down(s, "n2")
+	diagnosistest.Down(s, "n3")
 	for key, r := range s.Nodes["n1"].Report.Replicas {
 		r.Download = &report.Download{Total: 1 << 30, Remaining: 1 << 30}
 		s.Nodes["n1"].Report.Replicas[key] = r
 	}
-	e := &examination{State: s}
-	e.downloads()
-	require.Equal(t, doctor.Warns, e.findings[0].Level)
-	require.Contains(t, e.findings[0].Text, "paused")
+	findings := diagnosis.Downloads(s)
+	require.Equal(t, doctor.Warns, findings[0].Level)
+	require.Contains(t, findings[0].Text, "paused")
 	require.Contains(t, lossWarning(s, o, o.Status.Members[0]), "still in the bucket")
 }

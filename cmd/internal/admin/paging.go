@@ -70,12 +70,3 @@ func (p *pager) drop(o runtime.Object) bool {
 	}
 	return !own && !injected && !waits
 }
-
-// pointers returns a pointer to each item of a list.
-func pointers[T any](items []T) []*T {
-	all := make([]*T, len(items))
-	for i := range items {
-		all[i] = &items[i]
-	}
-	return all
-}

@@ -13,114 +13,130 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/types"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
+	"github.com/remora-storage/remora/internal/cluster/undelete"
 	"github.com/remora-storage/remora/volume"
 )
 
 // requestTimeout is how long the controller and the nodes may take to act on a request.
 const requestTimeout = time.Minute
 
-// tombstones returns the tombstones of the namespace's recoverable volumes, most recently deleted
-// first, and the resource version of each.
-func (c *Cluster) tombstones(ctx context.Context) (all []volume.Tombstone, versions map[types.UID]string, _ error) {
+// deleted is a recoverable volume. Only an administrator sees its tombstone.
+type deleted struct {
+	v1alpha1.DeletedVolume
+	namespace string
+	tombstone *undelete.Deleted
+}
+
+// recoverable returns the namespace's recoverable volumes, the most recently deleted first.
+func (c *Cluster) recoverable(ctx context.Context) (all []deleted, _ error) {
 	var list corev1.ConfigMapList
 	err := c.Objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})
-	slices.SortFunc(list.Items, func(a, b corev1.ConfigMap) int { return b.CreationTimestamp.Compare(a.CreationTimestamp.Time) })
-	versions = map[types.UID]string{}
-	for _, m := range list.Items {
-		if t, err := volume.ParseTombstone(&m); err == nil && !t.Purge && (c.Namespace == "" || t.Volume.Namespace == c.Namespace) {
-			all, versions[t.Volume.UID] = append(all, t), m.ResourceVersion
+	if apierrors.IsForbidden(err) {
+		report, err := c.currentReport(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range report.Status.Deleted {
+			all = append(all, deleted{v, c.Namespace, nil})
+		}
+		return all, nil
+	}
+	for _, d := range undelete.Recoverable(diagnosis.Pointers(list.Items), volume.ParseTombstone) {
+		if c.Namespace == "" || d.Volume.Namespace == c.Namespace {
+			all = append(all, deleted{d.Summary(), d.Volume.Namespace, &d})
 		}
 	}
-	return all, versions, err
+	return all, err
 }
 
 // Deleted lists the deleted volumes that can be recovered.
 func (c *Cluster) Deleted(ctx context.Context) error {
-	all, _, err := c.tombstones(ctx)
+	all, err := c.recoverable(ctx)
 	if err != nil {
 		return err
 	}
 	table := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NAMESPACE\tVOLUME\tID\tUSED\tDELETED\tKEPT UNTIL\tCLAIM")
-	for _, t := range all {
-		o := t.Volume
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", o.Namespace, o.Name, o.ID(), cmp.Or(o.Status.Used, "-"),
-			cmp.Or(o.DeletionTimestamp, &o.CreationTimestamp).UTC().Format(time.RFC3339),
-			t.Until.UTC().Format(time.RFC3339), cmp.Or(o.Spec.Claim, "-"))
+	for _, v := range all {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", v.namespace, v.Name, v.ID, cmp.Or(v.Used, "-"),
+			v.Time.UTC().Format(time.RFC3339), v.Until.UTC().Format(time.RFC3339), cmp.Or(v.Claim, "-"))
 	}
 	return table.Flush()
 }
 
-// checkVacant returns the Namespace object, or an error if a volume with this name cannot be
-// created in the namespace.
-func (c *Cluster) checkVacant(ctx context.Context, name string) (*corev1.Namespace, error) {
+// liveNamespace returns the Namespace object, or an error if no volume can be created in it.
+func (c *Cluster) liveNamespace(ctx context.Context) (*corev1.Namespace, error) {
 	var namespace corev1.Namespace
-	if err := c.Objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace); apierrors.IsNotFound(err) {
-		return nil, fmt.Errorf("%w; a volume can be recovered only into its original namespace: kubectl create namespace %s",
+	err := c.Objects.Get(ctx, client.ObjectKey{Name: c.Namespace}, &namespace)
+	if apierrors.IsNotFound(err) {
+		err = fmt.Errorf("%w; a volume can be recovered only into its original namespace: kubectl create namespace %s",
 			err, c.Namespace)
-	} else if err != nil {
-		return nil, err
-	} else if namespace.DeletionTimestamp != nil {
-		return nil, fmt.Errorf("namespace %s is being deleted: wait until it is gone, run kubectl create namespace %[1]s, "+
+	} else if err == nil && namespace.DeletionTimestamp != nil {
+		err = fmt.Errorf("namespace %s is being deleted: wait until it is gone, run kubectl create namespace %[1]s, "+
 			"and try again", c.Namespace)
 	}
-	o, err := c.Volume(ctx, name)
-	if err == nil && volume.IsPlaceholder(o) { // a backup tool restored the object without its data
-		o.Finalizers = nil
-		if err = c.Objects.Update(ctx, o); err == nil {
-			err = c.Objects.Delete(ctx, o, client.Preconditions{ResourceVersion: &o.ResourceVersion})
-		}
-	} else if err == nil {
-		err = fmt.Errorf("the Volume %s/%s already exists and may be the one that you want. If it is a new volume, "+
-			"save its data, scale its workload to 0, delete the Volume, and retry", c.Namespace, name)
-	}
-	return &namespace, client.IgnoreNotFound(err)
+	return &namespace, err
 }
 
 // Undelete recovers a deleted volume, identified by its name, its ID or the name of its claim.
 func (c *Cluster) Undelete(ctx context.Context, which string) error {
-	all, versions, err := c.tombstones(ctx)
+	all, err := c.recoverable(ctx)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(t volume.Tombstone) bool {
-		return !slices.Contains([]string{t.Volume.Name, t.Volume.ID(), cmp.Or(t.Volume.Spec.Claim, t.Volume.Name)}, which)
-	})
+	all = slices.DeleteFunc(all, func(v deleted) bool { return !slices.Contains([]string{v.Name, v.ID, cmp.Or(v.Claim, v.Name)}, which) })
 	if len(all) == 0 {
-		return fmt.Errorf("no recoverable deleted volume %s/%s; kubectl remora undelete -A lists the recoverable volumes",
+		return fmt.Errorf("no recoverable deleted volume %s/%s; kubectl remora undelete -n %[1]s lists the recoverable volumes",
 			c.Namespace, which)
 	}
 	if len(all) > 1 {
 		return fmt.Errorf("%d deleted volumes had the name %s; specify one by its ID, which kubectl remora undelete -n %s lists",
 			len(all), which, c.Namespace)
 	}
-	t, o := all[0], volume.Undeleted(all[0].Volume)
-	namespace, err := c.checkVacant(ctx, o.Name)
-	if err != nil {
+	v := all[0]
+	if err := c.recoverVolume(ctx, v); err != nil {
 		return err
-	}
-	// Extend the tombstone with a compare-and-swap, so that it cannot expire before the Volume is
-	// created.
-	if soon := time.Now().Add(time.Hour); t.Until.Before(soon) {
-		t.Until = soon
-	}
-	if err := c.Objects.Update(ctx, t.ConfigMap(versions[t.Volume.UID])); err != nil {
-		return err
-	}
-	o.Status.NamespaceUID = string(namespace.UID)
-	if err := c.Objects.Create(ctx, o); err != nil {
-		return err
-	}
-	if o.Spec.Claim != "" {
-		c.PrintLine("%s/%s is recovered; if its claim was deleted too, run: kubectl remora claim -n %[1]s %[2]s", o.Namespace, o.Name)
+	} else if v.Claim != "" {
+		c.PrintLine("%s/%s is recovered; if its claim was deleted too, run: kubectl remora claim -n %[1]s %[2]s", v.namespace, v.Name)
 		return nil
 	}
-	c.PrintLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", o.Namespace, o.Name)
+	c.PrintLine("%s/%s is recovered, with reclaim set to Retain; you can start its workload", v.namespace, v.Name)
+	return nil
+}
+
+// recoverVolume recreates a Volume, or has the controller do that.
+func (c *Cluster) recoverVolume(ctx context.Context, v deleted) error {
+	if v.tombstone != nil {
+		namespace, err := c.liveNamespace(ctx)
+		if err != nil {
+			return err
+		}
+		return v.tombstone.Recover(ctx, c.Objects, namespace)
+	}
+	report := &v1alpha1.StorageReport{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: v1alpha1.ReportName}}
+	request := v.ID + "/" + strconv.FormatInt(time.Now().UnixNano(), 36)
+	if err := c.Annotate(ctx, report, v1alpha1.AnnotationUndelete, request); err != nil {
+		return err
+	}
+	_, err := Await(ctx, requestTimeout, func() (bool, error) {
+		now, err := c.storedReport(ctx)
+		return now.Status.Undelete.Request == request, err
+	})
+	// Always withdraw the request, so that the controller cannot act on it unexpectedly later.
+	switch err = errors.Join(err, c.Annotate(context.WithoutCancel(ctx), report, v1alpha1.AnnotationUndelete, nil)); {
+	case err != nil:
+		return err
+	case report.Status.Undelete.Request != request:
+		return errNoDecision
+	case report.Status.Undelete.Refusal != "":
+		return errors.New(report.Status.Undelete.Refusal)
+	}
 	return nil
 }
 
@@ -186,7 +202,7 @@ func lossWarning(s *rules.State, o *v1alpha1.VolumeObject, survivor v1alpha1.Mem
 		}
 	}
 	if d, _ := s.Download(o); d != nil {
-		lines = append(lines, "The download would resume: "+inBucket+".")
+		lines = append(lines, "The download would resume: "+diagnosis.InBucket+".")
 	}
 	return strings.Join(append(lines, "Only if these replicas cannot be recovered, and no pod still uses them, repeat the "+
 		"command with --accept-data-loss; nothing was changed"), "\n")

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -58,38 +57,7 @@ func (v *VolumeStatus) describeSharing() string {
 	if v.Node != "" {
 		owner = "the keeper on " + v.Node + " owns it"
 	}
-	return "shared; " + owner + "; clients: " + cmp.Or(listClients(v.Clients), "none")
-}
-
-func listClients(clients []v1alpha1.Client) string {
-	var all []string
-	for _, c := range clients {
-		text := c.Pod + " on " + c.Node
-		if c.Lost {
-			text += " (lost)"
-		}
-		all = append(all, text)
-	}
-	return strings.Join(all, ", ")
-}
-
-// shared reports a shared volume that has no owner, has lost clients, or can take no more clients.
-func (e *examination) shared(o *v1alpha1.VolumeObject, about string) {
-	clients := o.Status.Clients
-	// Without a quorum, the finding about the condition Ready has the cause.
-	if down := e.OwnerDown(o); down != nil && len(clients) > 0 && e.Majority(o) {
-		e.add(doctor.Stops, about, fmt.Sprintf("no keeper owns it, so its pods wait: %v", down),
-			"another keeper normally takes over within seconds; otherwise see why: kubectl -n "+e.system+
-				" logs -l app.kubernetes.io/name=remora-keeper --prefix")
-	}
-	if lost := slices.DeleteFunc(slices.Clone(clients), func(c v1alpha1.Client) bool { return !c.Lost }); len(lost) > 0 {
-		e.add(doctor.Warns, about, "the locks of its pods on lost nodes were released: "+listClients(lost),
-			"bring the nodes back, or delete the pods; a pod that held a lock must restart its application")
-	}
-	if len(clients) >= v1alpha1.MaxClients {
-		e.add(doctor.Warns, about, fmt.Sprintf("is mounted by %d pods, which is the limit, so no further pod can start", len(clients)),
-			"run fewer pods, or divide them among several claims")
-	}
+	return "shared; " + owner + "; clients: " + cmp.Or(diagnosis.ListClients(v.Clients), "none")
 }
 
 // examineClients reports the pods that cannot reach the owner of a shared volume. Such a pod stays ready

@@ -14,16 +14,18 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
 // healthyShared has a shared volume that the keeper on n1 owns, with the clients a on n2 and b on n3.
 func healthyShared() (*rules.State, *v1alpha1.VolumeObject) {
-	s, o := healthy(), volumetest.Shared(volumetest.Client("a", "n2"), volumetest.Client("b", "n3"))
+	s, o := diagnosistest.Healthy(), volumetest.Shared(volumetest.Client("a", "n2"), volumetest.Client("b", "n3"))
 	s.Volumes[0], s.Pods, o.Status.Copies = o, nil, "3/3"
 	for _, node := range o.Status.Nodes {
-		reports(status.InSync)(s, node)
+		diagnosistest.Reports(status.InSync)(s, node)
 	}
 	for _, c := range o.Status.Clients {
 		s.Pods = append(s.Pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: c.Pod, UID: types.UID(c.UID)},
@@ -49,14 +51,14 @@ func TestStatusOfASharedVolume(t *testing.T) {
 	require.Contains(t, string(text), `"pod":"","node":"n1"`)
 	require.Contains(t, string(text),
 		`"sharing":"cluster","clients":[{"pod":"a","uid":"a","node":"n2"},{"pod":"b","uid":"b","node":"n3","lost":true}]`)
-	down(s, "n1")
+	diagnosistest.Down(s, "n1")
 	require.Contains(t, table(s), "no keeper owns it")
 }
 
 func TestExamineASharedVolume(t *testing.T) {
 	for want, change := range map[string]func(*rules.State, *v1alpha1.VolumeObject){
 		`^\[\]$`: func(*rules.State, *v1alpha1.VolumeObject) {},
-		"no keeper owns it, so its pods wait: the replica on n1": func(s *rules.State, _ *v1alpha1.VolumeObject) { down(s, "n1") },
+		"no keeper owns it, so its pods wait: the replica on n1": func(s *rules.State, _ *v1alpha1.VolumeObject) { diagnosistest.Down(s, "n1") },
 		`were released: b on n3 \(lost\)`:                        func(_ *rules.State, o *v1alpha1.VolumeObject) { o.Status.Clients[1].Lost = true },
 		"mounted by 128 pods": func(_ *rules.State, o *v1alpha1.VolumeObject) {
 			o.Status.Clients = make([]v1alpha1.Client, v1alpha1.MaxClients)
@@ -64,9 +66,8 @@ func TestExamineASharedVolume(t *testing.T) {
 	} {
 		s, o := healthyShared()
 		change(s, o)
-		e := &examination{State: s}
-		e.volume(o)
-		require.Regexp(t, want, fmt.Sprint(e.findings))
+		findings := diagnosis.Volume(s, o)
+		require.Regexp(t, want, fmt.Sprint(findings))
 	}
 }
 
@@ -79,6 +80,6 @@ func TestExamineClients(t *testing.T) {
 	require.Len(t, found, 1)
 	require.Equal(t, "pod shop/b", found[0].About)
 	require.Contains(t, found[0].Text, `the keeper on node n1: "i/o timeout"`)
-	down(s, "n1")
+	diagnosistest.Down(s, "n1")
 	require.Empty(t, examineClients(t.Context(), s, ownerError), "the finding about the volume has the cause")
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -65,9 +64,6 @@ type VolumeStatus struct {
 	idle       bool  // the volume's only replica currently needs no serving process
 }
 
-// stateUnknown is the state of a replica whose node is up and whose node plugin does not respond.
-const stateUnknown = "Unknown"
-
 // Status prints volumes and their replicas. If the user may not query the nodes, it shows only what
 // the Volume objects record.
 func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error {
@@ -105,12 +101,21 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		all = append(all, v)
 	}
 	c.addTiering(ctx, all)
-	if asJSON {
-		e := json.NewEncoder(c.Out)
-		e.SetIndent("", "  ")
-		return e.Encode(map[string]any{"volumes": all})
+	var budget v1alpha1.BudgetStatus
+	if c.Namespace != "" {
+		report, _ := c.storedReport(ctx) // it is empty after an error, and doctor explains why
+		budget = report.Status.Budget
 	}
-	return c.printStatus(all)
+	if asJSON {
+		return c.PrintJSON(struct {
+			Volumes []VolumeStatus        `json:"volumes"`
+			Budget  v1alpha1.BudgetStatus `json:"budget,omitzero"`
+		}{all, budget})
+	}
+	if err = c.printStatus(all); budget.Limit > 0 {
+		c.PrintLine("budget: %s", describeBudget(budget))
+	}
+	return err
 }
 
 // StatusOf summarizes a Volume and the reports of its replicas.
@@ -141,6 +146,7 @@ func StatusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 		v.idle = !new(o.Volume()).UsesReplicaGroup() && len(s.Diagnoses(o)) == 0 && (v.Pod == "" || rules.EngineLocal(o))
 	} else if st.Summary.Size != "" { // older releases write no summary
 		v.Pod, v.Node = st.Summary.Pod, st.Summary.Node
+		v.idle = !new(o.Volume()).UsesReplicaGroup() && st.Copies == "1/1" && (v.Pod == "" || rules.EngineLocal(o))
 	}
 	if o.Shared() {
 		v.setShared(o, s)
@@ -152,15 +158,12 @@ func StatusOf(o *v1alpha1.VolumeObject, s *rules.State) VolumeStatus {
 	v.State = current.State()
 	for _, m := range st.Members {
 		r := status.Replica{ID: m.Replica, Node: m.Node, Role: m.Role, Witness: m.Witness}
-		if m.Lost {
+		if r.State = cmp.Or(st.ReplicaStates[m.Replica], status.Unknown); s == nil && m.Lost {
 			r.State = status.Lost
 		} else if s != nil {
 			reported := s.Replica(o, m)
-			r.State, r.MatchIndex, r.Missing, r.Full = cmp.Or(reported.State, status.Offline), reported.Applied, reported.Missing, reported.Full
+			r.State, r.MatchIndex, r.Missing, r.Full = s.ReplicaState(o, m), reported.Applied, reported.Missing, reported.Full
 			r.CatchUp = reported.CatchUp
-			if s.Diagnose(o, m).Cause == rules.CausePluginSilent {
-				r.State = stateUnknown
-			}
 			v.Log = cmp.Or(v.Log, reported.Log)
 		}
 		if s != nil && s.Nodes[m.Node].Report != nil && health.DiskID(m.Disk) != "" {

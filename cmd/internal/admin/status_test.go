@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
@@ -16,7 +17,7 @@ import (
 // TestStatusShowsTheSettingsInEffect checks that status shows what the sidecar reports, and not what
 // the class has requested since.
 func TestStatusShowsTheSettingsInEffect(t *testing.T) {
-	s := healthy()
+	s := diagnosistest.Healthy()
 	o := s.Volumes[0]
 	s.Classes = map[string]v1alpha1.VolumeClassSpec{o.Spec.Class: {Durability: v1alpha1.DurabilityWrite}}
 	replicas, key := s.Nodes["n1"].Report.Replicas, health.ReplicaKey(o.ID(), volumetest.Replica("n1"))
@@ -36,7 +37,7 @@ func TestStatusShowsTheSettingsInEffect(t *testing.T) {
 }
 
 func TestStatusMarksRawDevices(t *testing.T) {
-	s := healthy()
+	s := diagnosistest.Healthy()
 	o := s.Volumes[0]
 	for _, raw := range []bool{false, true} {
 		if raw {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/remora-storage/remora/internal/finding"
@@ -30,8 +31,11 @@ type Finding = finding.Finding
 // ErrStops means that at least one finding has the level Stops.
 var ErrStops = errors.New("volumes will not work until the findings marked \"stops\" are fixed")
 
+// ErrUnchecked means that at least one finding is Unchecked.
+var ErrUnchecked = errors.New("some checks could not be made, so there may be more problems")
+
 // Report writes the findings in the format "text" or "json". It returns ErrStops if any finding has
-// the level Stops.
+// the level Stops, and otherwise ErrUnchecked if a check could not be made.
 func Report(w io.Writer, format string, all []Finding) error {
 	if err := write(w, format, all); err != nil {
 		return err
@@ -40,6 +44,9 @@ func Report(w io.Writer, format string, all []Finding) error {
 		if f.Level == Stops {
 			return ErrStops
 		}
+	}
+	if slices.ContainsFunc(all, func(f Finding) bool { return f.Unchecked }) {
+		return ErrUnchecked
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ tests:
     eval_time: 3m
     exp_alerts:
     - exp_labels: {severity: warning, pod: bad, job: remora-sidecar}
-      exp_annotations: {summary: "The sidecar of pod bad cannot be scraped. Check the sidecar's log, and the NetworkPolicies for port 9440."}
+      exp_annotations: {summary: "The sidecar of pod bad cannot be scraped. Check its log, or that of the node plugin if the pod is one."}
 - interval: 1m
   input_series:
   - {series: 'remora_replica_leads{namespace="bad",volume="v",replica="a"}', values: 1 0 0}

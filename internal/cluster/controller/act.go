@@ -150,6 +150,9 @@ func (c *controller) request(ctx context.Context, a rules.Action) error {
 	case rules.Patch:
 		return c.live.Patch(ctx, o, client.RawPatch(types.StrategicMergePatchType, []byte(a.Patch)))
 	case rules.Delete:
+		if o.GetUID() == "" { // the rules know only its name
+			return c.live.Delete(ctx, o)
+		}
 		return c.live.Delete(ctx, o, same)
 	case rules.ForceDelete:
 		if pod, ok := o.(*corev1.Pod); ok && len(pod.Finalizers) > 0 {

@@ -15,6 +15,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
@@ -25,6 +26,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/claims"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/workflows"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -39,7 +41,7 @@ func NewClient(cfg *rest.Config) (client.Client, error) {
 }
 
 // startCache starts an informer cache and waits for it to sync. It calls changed whenever a
-// claim or PersistentVolume is added or updated.
+// claim or PersistentVolume is added or updated, and when a node may wait for a grant or a key.
 func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, changed func()) (cache.Cache, error) {
 	in := func(namespaces ...string) cache.ByObject {
 		by := cache.ByObject{Namespaces: map[string]cache.Config{}}
@@ -53,7 +55,8 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 		ByObject: map[client.Object]cache.ByObject{
 			&coordinationv1.Lease{}:         in(corev1.NamespaceNodeLease),
 			&corev1.ConfigMap{}:             in(c.cfg.Namespace, v1alpha1.KeysNamespace),
-			&corev1.Secret{}:                in(v1alpha1.KeysNamespace),
+			&corev1.Secret{}:                in(c.cfg.Namespace, v1alpha1.KeysNamespace),
+			&corev1.Event{}:                 {Field: fields.OneTermEqualSelector("type", corev1.EventTypeWarning)},
 			&policyv1.PodDisruptionBudget{}: in(c.cfg.Namespace),
 			&storagev1.CSIStorageCapacity{}: in(c.cfg.Namespace),
 		}})
@@ -63,11 +66,24 @@ func (c *controller) startCache(ctx context.Context, running *sync.WaitGroup, ch
 	if err := cached.IndexField(ctx, &corev1.Pod{}, indexActiveOn, activeOn); err != nil {
 		return nil, err
 	}
-	for _, kind := range []client.Object{&corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}} {
+	changedIfAwaited := func(object any) {
+		switch o := object.(type) {
+		case *corev1.Pod:
+			if o.Spec.NodeName == "" || o.Status.Phase != corev1.PodPending || o.Annotations[spec.KeyStatus] == "" {
+				return
+			}
+		case *corev1.ConfigMap:
+			if !metav1.HasLabel(o.ObjectMeta, delivery.LabelRequests) {
+				return
+			}
+		}
+		changed()
+	}
+	for _, kind := range []client.Object{&corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}, &corev1.Pod{}, &corev1.ConfigMap{}} {
 		informer, err := cached.GetInformer(ctx, kind)
 		if err == nil {
 			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
-				AddFunc: func(any) { changed() }, UpdateFunc: func(_, _ any) { changed() }})
+				AddFunc: changedIfAwaited, UpdateFunc: func(_, o any) { changedIfAwaited(o) }})
 		}
 		if err != nil {
 			return nil, fmt.Errorf("watch claims (apply the manifests of this version): %w", err)

@@ -25,9 +25,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/settings"
+	"github.com/remora-storage/remora/internal/cluster/controller/internal/tenants"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/internal/cluster/internal/budget"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume"
@@ -95,7 +97,9 @@ type controller struct {
 	// session, because an isolated leader ends its session to hand over.
 	isolation *attempt
 
-	keys *volumekey.Service // nil without a key service
+	keys     *volumekey.Service // nil without a key service
+	identity delivery.Identity  // read at the start of each session
+	slots    slotFinder
 
 	uninstallCheckedAt, attributesMissingAt, handedOverAt time.Time
 
@@ -120,6 +124,9 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	c.live = volumeWriter{live}
+	if c.slots.owners.API, err = newPathReader(c.cfg.REST); err != nil {
+		return err
+	}
 	if c.keys, err = volumekey.New(cfg.KeyService); err != nil {
 		return err
 	}
@@ -157,6 +164,9 @@ func (c *controller) session(ctx context.Context) error {
 	if err := c.ensureKeysNamespace(ctx); err != nil {
 		return err
 	}
+	if err := c.loadIdentity(ctx); err != nil {
+		return err
+	}
 	changed := make(chan struct{}, 1)
 	wake := func() {
 		select {
@@ -173,6 +183,9 @@ func (c *controller) session(ctx context.Context) error {
 		return err
 	}
 	running.Go(func() { end(c.elect(ctx, &p.leads, end)) })
+	running.Go(func() {
+		tenants.Run(ctx, tenants.Config{Live: c.live, Cached: cached, State: p.lastLed.Load, Record: c.recordEvent, Logger: c.cfg.Logger})
+	})
 	p.reports = &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
 	p.pause = func(ctx context.Context, elapsed time.Duration) {
 		time.Sleep(max(passPause, min(4*elapsed, passEvery)))

@@ -62,7 +62,7 @@ func start(t *testing.T) *cluster {
 	c.rest.QPS = -1
 	c.Client = c.as(rest.ImpersonationConfig{})
 	for _, name := range strings.Fields("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies " +
-		"policies-accounts crd-snapshots snapshots") {
+		"policies-accounts crd-snapshots crd-reports snapshots") {
 		c.apply("base/" + name)
 	}
 	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})

@@ -9,6 +9,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -34,6 +35,7 @@ func Lead(ctx context.Context, cfg Config, in Environment) error {
 	if err := c.ensureKeysNamespace(ctx); err != nil {
 		return err
 	}
+	c.identity = delivery.NewIdentity([]byte("simulation"))
 	p, err := c.newPasses(ctx, in.NewCache(c.slim), func() {})
 	if err != nil {
 		return err

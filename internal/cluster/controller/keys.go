@@ -2,17 +2,20 @@ package controller
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/needs"
 )
@@ -60,18 +63,31 @@ func (c *controller) keepKey(ctx context.Context, o *v1alpha1.VolumeObject) erro
 	if err := c.live.Get(ctx, client.ObjectKey{Namespace: c.cfg.Namespace, Name: volume.KeySecret(o.ID())}, &key); err != nil {
 		return err
 	}
-	if err := c.dropShare(ctx, o); err != nil {
-		return err
-	}
 	key.ObjectMeta = metav1.ObjectMeta{
 		Namespace: v1alpha1.KeysNamespace, Name: key.Name, Labels: key.Labels, Annotations: key.Annotations}
 	return c.create(ctx, &key)
 }
 
-// dropShare deletes the share of a key that a node has offered while the key was lost.
-func (c *controller) dropShare(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	return client.IgnoreNotFound(c.live.Delete(ctx,
-		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.cfg.Namespace, Name: volume.KeyShareSecret(o.ID())}}))
+// loadIdentity reads the controller's secret, and creates it on first use.
+func (c *controller) loadIdentity(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	const field = "seed"
+	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret},
+		Data: map[string][]byte{field: []byte(rand.Text() + rand.Text())}}
+	err := c.live.Create(ctx, s)
+	if apierrors.IsAlreadyExists(err) {
+		s.Data = nil
+		err = c.live.Get(ctx, client.ObjectKeyFromObject(s), s)
+	}
+	if err == nil && len(s.Data[field]) == 0 {
+		err = errors.New("it has no seed; fix: delete it")
+	}
+	if err != nil {
+		return fmt.Errorf("create or read the Secret %s/%s: %w", s.Namespace, s.Name, err)
+	}
+	c.identity = delivery.NewIdentity(s.Data[field])
+	return nil
 }
 
 // dropKey deletes a volume's key and then its tombstone, as the last step of deleting the volume.
@@ -89,9 +105,6 @@ func (c *controller) dropKey(ctx context.Context, record *corev1.ConfigMap) erro
 	if need, keep := needs.Derive(needs.Objects{Snapshots: snapshots.Items}).Key(t.Volume.ID()); keep {
 		c.recordEvent(ctx, record, rules.KeyKept(t.Volume, need))
 		return c.live.Delete(ctx, record)
-	}
-	if err := c.dropShare(ctx, t.Volume); err != nil {
-		return err
 	}
 	for _, namespace := range []string{c.cfg.Namespace, v1alpha1.KeysNamespace} {
 		var key corev1.Secret

@@ -36,6 +36,7 @@ type metrics struct {
 
 	misplaced *prometheus.GaugeVec
 	moves     prometheus.Gauge
+	refusals  prometheus.Counter
 
 	snapshots snapshots.Metrics
 	keys      rewrap.Metrics
@@ -79,8 +80,10 @@ func newMetrics() metrics {
 			Help: "Volumes whose condition Placement is false, by its reason."}, []string{"reason"}),
 		moves: prometheus.NewGauge(prometheus.GaugeOpts{Name: "remora_controller_moves",
 			Help: "Moves of healthy replicas that are in progress."}),
+		refusals: prometheus.NewCounter(prometheus.CounterOpts{Name: "remora_controller_refused_key_requests_total",
+			Help: "Requests of nodes for the keys of volumes that they had no grant for."}),
 	}
-	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves)
+	m.registry.MustRegister(m.actions, m.leader, m.volumes, m.silent, m.blocked, m.passes, m.misplaced, m.moves, m.refusals)
 	m.snapshots, m.keys, m.budgets = snapshots.NewMetrics(m.registry), rewrap.NewMetrics(m.registry), &budgetMetrics{}
 	m.protected, m.toMove = bucketcheck.NewProtectionMetric(m.registry), bucketcheck.NewMoveMetric(m.registry)
 	m.bucketUp, m.standbys = bucketcheck.NewMetric(m.registry), &standby.Metrics{}

@@ -52,7 +52,13 @@ func readAround(ctx context.Context, volumes []*v1alpha1.VolumeObject, from clie
 		from.List(ctx, &contacts, client.InNamespace(namespace), client.HasLabels{health.LabelContact})); err != nil {
 		return nil, err
 	}
-	s := &rules.State{Now: time.Now(), Volumes: volumes, Contacts: sorted(contacts.Items), Nodes: map[string]rules.Node{}}
+	s := &rules.State{Now: time.Now(), Contacts: sorted(contacts.Items), Nodes: map[string]rules.Node{}}
+	s.Volumes = slices.DeleteFunc(volumes, func(o *v1alpha1.VolumeObject) bool {
+		if volume.Proposed(o) {
+			s.Proposals = append(s.Proposals, o)
+		}
+		return volume.Proposed(o)
+	})
 	for _, n := range sorted(nodes.Items) {
 		s.Nodes[n.Name] = rules.Node{Object: n}
 	}
@@ -104,7 +110,7 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 		tombstones corev1.ConfigMapList
 		keys       corev1.SecretList
 	)
-	if err := cmp.Or(cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys),
+	if err := cmp.Or(cached.List(ctx, &leases), cached.List(ctx, &budgets), cached.List(ctx, &keys, client.InNamespace(v1alpha1.KeysNamespace)),
 		cached.List(ctx, &tombstones, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone})); err != nil {
 		return nil, err
 	}
@@ -133,6 +139,7 @@ func (c *controller) observe(ctx context.Context, cached client.Reader, volumes 
 	s.AtPodLimit = func(node string) bool { return atPodLimit(ctx, cached, s.Nodes[node].Object) }
 	r.attach(ctx, s)
 	c.findOrphans(ctx, s, workloads)
+	s.GrantKey, s.Slots = c.identity.GrantKey, c.slots.resolve(ctx, s.Pods)
 	s.Uninstalling, err = c.uninstalling(ctx, s)
 	return s, err
 }

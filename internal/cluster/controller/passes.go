@@ -38,7 +38,7 @@ type passes struct {
 
 	leads   atomic.Bool
 	led     chan *rules.State // to the reconcilers
-	lastLed atomic.Pointer[rules.State]
+	lastLed atomic.Pointer[claims.State]
 
 	// The caller of newPasses sets these. pause waits for the next pass, given the duration of the
 	// last.
@@ -67,7 +67,7 @@ func (p *passes) run(ctx context.Context, through Connections) error {
 	running.Go(func() {
 		rewrap.Run(ctx, rewrap.Config{Service: p.keys, Live: p.live, Cached: p.cached,
 			Namespaces: [2]string{p.cfg.Namespace, v1alpha1.KeysNamespace},
-			State:      p.lastLed.Load, Record: p.recordEvent, Metrics: p.metrics.keys, Logger: p.cfg.Logger})
+			State:      p.ledState, Record: p.recordEvent, Metrics: p.metrics.keys, Logger: p.cfg.Logger})
 	})
 	for ctx.Err() == nil {
 		elapsed, err := p.pass(ctx)
@@ -77,6 +77,14 @@ func (p *passes) run(ctx context.Context, through Connections) error {
 		p.pause(ctx, elapsed)
 	}
 	return context.Cause(ctx)
+}
+
+// ledState returns the last State that this controller had as the leader, or nil.
+func (p *passes) ledState() *rules.State {
+	if s := p.lastLed.Load(); s != nil {
+		return s.State
+	}
+	return nil
 }
 
 // pass observes and decides, and acts if this controller is the leader. It returns how long the
@@ -106,7 +114,7 @@ func (p *passes) pass(ctx context.Context) (time.Duration, error) {
 	elapsed := time.Since(began)
 	p.metrics.passes.Observe(elapsed.Seconds())
 	if p.leads.Load() && p.reports.asked() {
-		p.lastLed.Store(state)
+		p.lastLed.Store(withClaims)
 		select {
 		case p.led <- state:
 		default: // a failover must not wait for the reconcilers

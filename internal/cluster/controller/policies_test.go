@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
@@ -17,8 +18,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/volume"
-	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -37,7 +38,7 @@ func TestServiceAccountsAreConfined(t *testing.T) {
 		RoleRef:  rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-writer"},
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: system, Name: "remora-controller"}}})
 	for name, check := range map[string]func(*cluster){"guards": checkGuards, "images": checkImages,
-		"Secrets": checkSecrets, "webhook configurations": checkWebhookConfigurations} {
+		"Secrets": checkSecrets, "grants": checkGrants, "requests": checkRequests, "webhook configurations": checkWebhookConfigurations} {
 		t.Run(name, func(t *testing.T) {
 			sub := *c
 			sub.t = t
@@ -171,12 +172,10 @@ func checkSecrets(c *cluster) {
 		name             string
 		admitted, denied []*corev1.Secret
 	}{
-		{"remora-node", []*corev1.Secret{secret(system, key, keyType)},
-			[]*corev1.Secret{secret(system, key, token), secret(system, key, ""), secret(system, "bucket", keyType)}},
 		{"remora-controller",
 			[]*corev1.Secret{secret(system, key, keyType), secret(v1alpha1.KeysNamespace, key, keyType),
-				secret(v1alpha1.KeysNamespace, key, ""), secret(v1alpha1.KeysNamespace, health.TokenSecret, "")},
-			[]*corev1.Secret{secret(system, key, token), secret(v1alpha1.KeysNamespace, health.TokenSecret, token),
+				secret(v1alpha1.KeysNamespace, key, ""), secret(v1alpha1.KeysNamespace, delivery.IdentitySecret, "")},
+			[]*corev1.Secret{secret(system, key, token), secret(v1alpha1.KeysNamespace, delivery.IdentitySecret, token),
 				secret(system, "bucket", ""), secret(system, "remora-webhook-tls", certificate)}},
 		{"remora-webhook", []*corev1.Secret{secret(system, "remora-webhook-tls", certificate)},
 			[]*corev1.Secret{secret(system, "remora-webhook-tls", token), secret(system, key, certificate)}},
@@ -195,8 +194,8 @@ func checkSecrets(c *cluster) {
 	c.create(credentials)
 	require.NoError(c.t, own.Update(ctx, stored))
 	require.NoError(c.t, own.Delete(ctx, stored))
-	require.ErrorContains(c.t, own.Update(ctx, credentials), "only write their own Secrets")
-	require.ErrorContains(c.t, own.Delete(ctx, credentials), "only write their own Secrets")
+	require.ErrorContains(c.t, own.Update(ctx, credentials), "only write its own Secrets")
+	require.ErrorContains(c.t, own.Delete(ctx, credentials), "only write its own Secrets")
 }
 
 func checkWebhookConfigurations(c *cluster) {
@@ -216,4 +215,67 @@ func checkWebhookConfigurations(c *cluster) {
 		}
 		require.NoError(c.t, patch(`{"op": "add", "path": "/webhooks/0/clientConfig/caBundle", "value": "YQ=="}`))
 	}
+}
+
+func checkGrants(c *cluster) {
+	ctx := c.t.Context()
+	plugin := func(node string) client.Client {
+		return client.NewDryRunClient(c.as(rest.ImpersonationConfig{UserName: accounts + "remora-node",
+			Extra: map[string][]string{"authentication.kubernetes.io/node-name": {node}}}))
+	}
+	o := volumetest.Ready("granted", "n1", "n2", "n3")
+	o.Status.Grants.Nodes = []string{"n4"}
+	c.create(o)
+	update := func(node string, change func(*v1alpha1.VolumeObject)) error {
+		changed := o.DeepCopy()
+		change(changed)
+		return plugin(node).Update(ctx, changed)
+	}
+	join := func(o *v1alpha1.VolumeObject) { o.Status.AssignedNode = "n5" }
+	c.refuses("node n5 has no grant", func() error { return update("n5", join) })
+	require.NoError(c.t, update("n2", join))
+	require.NoError(c.t, update("n4", join))
+	for name, change := range map[string]func(*v1alpha1.VolumeObject){
+		"class":      func(o *v1alpha1.VolumeObject) { o.Spec.Class = "other" },
+		"grants":     func(o *v1alpha1.VolumeObject) { o.Status.Grants.Classes = []string{"other"} },
+		"generation": func(o *v1alpha1.VolumeObject) { o.Status.Generation = 0 },
+		"source":     func(o *v1alpha1.VolumeObject) { o.Spec.From = "other" },
+		"owner": func(o *v1alpha1.VolumeObject) {
+			o.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "p", UID: "p"}}
+		},
+	} {
+		require.Error(c.t, update("n1", change), name)
+	}
+	fresh := volumetest.Ready("new", "n1")
+	require.ErrorContains(c.t, plugin("n1").Create(ctx, fresh.DeepCopy()), "status.proposedBy")
+	fresh.Status.ProposedBy = "n1"
+	require.ErrorContains(c.t, plugin("n2").Create(ctx, fresh.DeepCopy()), "status.proposedBy")
+	require.NoError(c.t, plugin("n1").Create(ctx, fresh.DeepCopy()))
+	c.create(fresh)
+	fresh.Status.ProposedBy = ""
+	require.ErrorContains(c.t, plugin("n1").Update(ctx, fresh), "has no grant")
+
+	require.NoError(c.t, plugin("n1").Create(ctx, delivery.Requests{}.ConfigMap(system, "n1")))
+	require.ErrorContains(c.t, plugin("n2").Create(ctx, delivery.Requests{}.ConfigMap(system, "n1")), "of its own node")
+	require.ErrorContains(c.t, plugin("n1").Create(ctx, delivery.Delivery{}.ConfigMap(system, "n1")), "of its own node")
+	require.True(c.t, apierrors.IsForbidden(plugin("n1").Get(ctx, client.ObjectKey{Namespace: system, Name: "any"}, &corev1.Secret{})))
+}
+
+func checkRequests(c *cluster) {
+	c.create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "tenant"},
+		RoleRef:  rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-edit-volumes"},
+		Subjects: []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}}})
+	tenant, o := client.NewDryRunClient(c.as(rest.ImpersonationConfig{UserName: "tenant"})), volumetest.Ready("own", "n1", "n2", "n3")
+	c.create(o)
+	patch := func(text string) error {
+		return tenant.Patch(c.t.Context(), o.DeepCopy(), client.RawPatch(types.MergePatchType, []byte(text)))
+	}
+	for _, text := range []string{`{"spec":{"class":"other"}}`, `{"spec":{"replicas":1}}`, `{"spec":{"size":2147483648}}`,
+		`{"spec":{"keepFor":"9h"}}`, `{"metadata":{"annotations":{"remora.dev/accept-loss":"1"}}}`, `{"metadata":{"labels":null}}`} {
+		c.refuses("only an administrator may change", func() error { return patch(text) })
+	}
+	require.Error(c.t, patch(`{"status":{"grants":{"nodes":["n4"]}}}`))
+	require.NoError(c.t, patch(`{"metadata":{"annotations":{"remora.dev/size":"2Gi"}}}`))
+	require.NoError(c.t, patch(`{"spec":{"reclaim":"Retain"}}`))
+	require.NoError(c.t, tenant.Delete(c.t.Context(), o))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/bucketmove"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/colddata"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/datasource"
+	"github.com/remora-storage/remora/internal/cluster/controller/internal/deliver"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/keyrotation"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/loops"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/revert"
@@ -34,7 +35,11 @@ type Connections struct {
 // processes. Each reconciler starts with the first State that this controller has as the leader.
 func (p *passes) runReconcilers(ctx context.Context, through Connections) error {
 	set := &loops.Set{Cached: p.cached, Logger: p.cfg.Logger, Schedule: through.Schedule}
-	peers := &access.Client{Live: p.live, Namespace: p.cfg.Namespace, State: set.State, Keys: p.keys, Connections: through.Connections}
+	peers := &access.Client{Live: p.live, Namespace: p.cfg.Namespace, State: set.State, Keys: p.keys,
+		Certificate: p.identity.Certificate, Connections: through.Connections}
+
+	deliver.AddLoop(set, deliver.Config{Live: p.live, Cached: p.cached, Namespace: p.cfg.Namespace, Identity: p.identity,
+		Keys: p.keys, Refusals: p.metrics.refusals, Spans: p.spans})
 
 	defer p.metrics.snapshots.Reset()
 	listAgain := snapshots.AddLoops(set, snapshots.Config{Live: p.live, Cached: p.cached, REST: p.cfg.REST, Access: peers,

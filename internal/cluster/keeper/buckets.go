@@ -64,12 +64,14 @@ func (b *buckets) open(ctx context.Context, class string) (bucket.Endpoint, erro
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// A paused class is about to use another bucket, after which even a read of this one would be stale.
-	if time.Since(c.read) > rereadAfter || c.config.Paused {
+	if time.Since(c.read) > rereadAfter || c.config.Paused || c.config.Withheld {
 		if err := b.reread(ctx, class, c); err != nil {
 			return nil, err
 		}
 	}
-	if c.end != nil {
+	if c.config.Withheld {
+		return nil, fmt.Errorf("%w: the controller has not given this node the credentials of class %s", bucket.ErrUnavailable, class)
+	} else if c.end != nil {
 		return c.end, nil
 	}
 	return b.check(ctx, class, c)

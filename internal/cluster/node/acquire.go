@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -204,14 +205,14 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		ad.disks.returnUnassigned(id.Namespace, want, disks)
 		return nil, err
 	}
-	a := &admission{}
+	a, ungranted := &admission{}, error(nil)
 	for i, v := range want {
 		o := s.objects[i]
 		if o == nil {
 			o = ad.newObject(id.Namespace, s.name, v, disks[i])
 		} else if volume.IsPlaceholder(o) {
 			fresh := ad.newObject(id.Namespace, s.name, v, disks[i]).Status
-			fresh.ID, fresh.Generation = o.Status.ID, o.Status.Generation
+			fresh.ID, fresh.Generation, fresh.Grants, fresh.ProposedBy = o.Status.ID, o.Status.Generation, o.Status.Grants, ""
 			o.Status = fresh
 		}
 		recordRequest(o, v)
@@ -237,7 +238,10 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		}
 		ad.warnOfClass(id.podID, o, v)
 		granted.Replica = !granted.Remote && volume.HasMember(new(o.Volume()), ad.cfg.Node)
-		a.Volumes = append(a.Volumes, granted)
+		a.Volumes, ungranted = append(a.Volumes, granted), cmp.Or(ungranted, ad.checkGrant(o))
+	}
+	if ungranted != nil { // the controller deletes a proposal that it refuses, so none may get data
+		return nil, ungranted
 	}
 	return a, nil
 }
@@ -267,6 +271,9 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 	if ad.replicas != nil && v.Bucket.From == "" {
 		o.Status.Replicas = o.Spec.Replicas
 	}
+	if ad.cfg.Confinement != nil {
+		o.Status.ProposedBy = ad.cfg.Node
+	}
 	if isLocal(v) {
 		o.Status.Phase = v1alpha1.VolumeReady
 		o.Status.Members = []v1alpha1.Member{{Replica: volume.NewID(), Node: ad.cfg.Node, Disk: disk, Role: v1alpha1.RoleVoter}}
@@ -276,7 +283,7 @@ func (ad *admitter) newObject(namespace, slot string, v spec.Volume, disk string
 
 // check returns an error if the pod may not use the Volume as requested. o is nil for a new Volume.
 func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume, remote bool) error {
-	if err := ad.checkMode(o, v); err != nil {
+	if err := cmp.Or(ad.checkMode(ctx, namespace, o, v), ad.checkGrant(o)); err != nil {
 		return err
 	}
 	switch {
@@ -307,6 +314,15 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
 	}
 	return nil
+}
+
+// checkGrant makes a pod wait until its node may change a Volume. o is nil for a new Volume.
+func (ad *admitter) checkGrant(o *v1alpha1.VolumeObject) error {
+	if ad.cfg.Confinement == nil || o == nil || volume.Granted(o, ad.cfg.Node) {
+		return nil
+	}
+	return &refusal{reason: volume.ReasonNotGranted, brief: true, err: status.Errorf(codes.Unavailable,
+		"the controller has not granted Volume %s to node %s yet; check that a pod of remora-controller is ready", o.Name, ad.cfg.Node)}
 }
 
 // recordRequest records in a Volume the size that its pod requests. The sidecar raises spec.size

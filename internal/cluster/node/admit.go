@@ -253,7 +253,7 @@ const predecessorTimeout = time.Minute
 func (ad *admitter) admitWithRetry(ctx context.Context, id podID) (*admission, error) {
 	ctx, cancel := context.WithTimeout(ctx, predecessorTimeout)
 	defer cancel()
-	retry := backoff.Exponential{First: minBackoff, Max: time.Second}
+	retry := backoff.Exponential{First: 25 * time.Millisecond, Max: time.Second} // a grant usually takes less
 	for {
 		a, err := ad.admit(ctx, id)
 		var why *refusal

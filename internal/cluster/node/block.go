@@ -13,19 +13,36 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// checkMode rejects a requested mode that is disabled on this node or conflicts with the Volume
-// object. o is nil for a new volume. Only the sidecar can check whether a volume already holds
+// checkMode rejects a requested mode that is disabled on this node, is not granted to the namespace, or
+// conflicts with the Volume object. o is nil for a new volume. Only the sidecar can check whether a volume already holds
 // files.
-func (ad *admitter) checkMode(o *v1alpha1.VolumeObject, v spec.Volume) error {
+func (ad *admitter) checkMode(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume) error {
 	if v.Mode == spec.ModeBlock && ad.cfg.NoBlockVolumes {
 		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: block mode is disabled on node %s "+
 			"(--no-block-volumes); use mode filesystem, or ask the administrator", v.Name, ad.cfg.Node)
 	}
 	if o == nil || o.Status.FSType == "" {
-		return nil
+		return ad.checkBlockGrant(ctx, namespace, o, v)
 	}
 	if err := v.CheckMode(o.Name, o.Status.FSType); err != nil {
 		return refuse("VolumeRefused", codes.FailedPrecondition, "%v", err)
+	}
+	return nil
+}
+
+// checkBlockGrant rejects a block volume that has never been mounted, unless its class allows that. The
+// class of an existing Volume counts, because the pod may name any other.
+func (ad *admitter) checkBlockGrant(ctx context.Context, namespace string, o *v1alpha1.VolumeObject, v spec.Volume) error {
+	if v.Mode != spec.ModeBlock || ad.cfg.Confinement == nil {
+		return nil
+	} else if o != nil {
+		v.Class = o.Spec.Class
+	}
+	class, err := ad.class(ctx, v.Class)
+	if err != nil {
+		return err
+	} else if err := class.CheckBlock(namespace); err != nil {
+		return refuse("VolumeRefused", codes.PermissionDenied, "volume %q: %v", v.Name, err)
 	}
 	return nil
 }

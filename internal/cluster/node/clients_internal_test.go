@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume/volumetest"
@@ -41,7 +42,7 @@ type sharedAdmitter struct {
 }
 
 func newSharedAdmitter(t *testing.T, clients ...v1alpha1.Client) sharedAdmitter {
-	service, err := replicas.Open(replicas.Config{Node: "n4", Root: t.TempDir(), CacheDir: t.TempDir(),
+	service, err := replicas.Open(replicas.Config{Node: "n4", Secrets: &secrets.Inbox{}, Root: t.TempDir(), CacheDir: t.TempDir(),
 		DataDisks: datadisk.New(datadisk.Config{Measure: func(string) (datadisk.Space, error) { return datadisk.Space{}, nil }}),
 		Event:     func(kube.Event) {}, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)

@@ -16,6 +16,8 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/cluster/node/host"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/datadisk"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -58,7 +60,8 @@ type Config struct {
 	// --eviction-hard. If it is empty, the thresholds are read from the kubelet.
 	EvictionHard string
 	API          API              // required
-	Keys         Keys             // required
+	Keys         Keys             // required without Confinement
+	Confinement  *Confinement     // nil in privileged mode
 	Cluster      *Cluster         // nil disables replication: every volume has one replica
 	Telemetry    telemetry.Config // the zero value disables spans
 	Logger       *slog.Logger     // required
@@ -86,9 +89,18 @@ type Config struct {
 	// Sysctls is the directory of kernel settings. Empty means /proc/sys.
 	Sysctls string
 
-	eviction   thresholds      // parsed EvictionHard; nil if EvictionHard is empty
-	disks      []datadisk.Spec // parsed Disks
-	privileged bool            // set by Hold
+	eviction   thresholds       // parsed EvictionHard; nil if EvictionHard is empty
+	disks      []datadisk.Spec  // parsed Disks
+	secrets    replicas.Secrets // set for a Confinement
+	privileged bool             // set by Hold
+}
+
+// Confinement configures a node that gets grants and keys from the controller.
+type Confinement struct {
+	API        secrets.API
+	Namespace  string // the namespace in which Remora is installed
+	CacheDir   string // like Cluster.CacheDir
+	KeyService KeyService
 }
 
 // Budgets holds the limits that the administrator sets for the whole cluster.

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/cluster/node/host"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/volume"
@@ -64,7 +65,7 @@ func readKey(dir *os.Root, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	key, err := kube.ParseKey(text)
+	key, err := volumekey.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("key file %s %w", name, err)
 	}
@@ -84,7 +85,7 @@ func (k FileKeys) Make(_ context.Context, v v1alpha1.Volume, key []byte) ([]byte
 	if err != nil {
 		return nil, err
 	}
-	_, err = f.Write(kube.FormatKey(key))
+	_, err = f.Write(volumekey.Format(key))
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
 		if err = dir.Link(fresh, name); errors.Is(err, fs.ErrExist) {

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 )
 
@@ -33,20 +36,20 @@ func (n *node) key(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, 
 	return n.cfg.Keys.Make(ctx, v, fresh)
 }
 
-// cachedKeys caches keys in a directory in memory, for use while the API server is unavailable.
+// cachedKeys caches keys in a directory in memory, for use while the key service is unavailable, or after
+// their Secrets are lost.
 type cachedKeys struct {
 	Keys
 	dir string
 }
 
-// cachedKeyTimeout limits the wait for the API server when the key is cached. The API server is
+// cachedKeyTimeout limits the wait for the delivered key when the key is cached. The former is
 // still tried first, so that deleting or repairing a key takes effect.
 const cachedKeyTimeout = 300 * time.Millisecond
 
 func (c cachedKeys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) {
-	file := c.file(v)
-	known, _ := os.ReadFile(file)
-	if len(known) == keySize {
+	known := c.cached(v)
+	if known != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cachedKeyTimeout)
 		defer cancel()
@@ -55,8 +58,8 @@ func (c cachedKeys) Key(ctx context.Context, v v1alpha1.Volume) ([]byte, error) 
 	switch {
 	case err == nil && !bytes.Equal(key, known):
 		// If caching fails, the next sidecar start merely depends on the API server.
-		_ = os.WriteFile(file, key, 0o600)
-	case err != nil && !errors.Is(err, kube.ErrNotFound) && len(known) == keySize:
+		_ = os.WriteFile(c.file(v), key, 0o600)
+	case err != nil && !errors.Is(err, kube.ErrNotFound) && known != nil:
 		return known, nil
 	}
 	return key, err
@@ -66,21 +69,33 @@ func (c cachedKeys) file(v v1alpha1.Volume) string {
 	return filepath.Join(c.dir, v.Namespace+"."+url.PathEscape(v.UID))
 }
 
-// ensure checks that the API server has a volume's key, and stores the cached key if it does not,
-// as after etcd is restored from an older backup.
-func (c cachedKeys) ensure(ctx context.Context, v v1alpha1.Volume) error {
-	_, err := c.Keys.Key(ctx, v)
-	if known, _ := os.ReadFile(c.file(v)); errors.Is(err, kube.ErrNotFound) && len(known) == keySize {
-		_, err = c.Make(ctx, v, known)
+// cached returns a volume's key if it is in the cache, and otherwise nil.
+func (c cachedKeys) cached(v v1alpha1.Volume) []byte {
+	if key, _ := os.ReadFile(c.file(v)); len(key) == keySize {
+		return key
 	}
-	return err
+	return nil
 }
 
-// prefetch puts a volume's key into the cache, unless it is there already.
-func (c cachedKeys) prefetch(ctx context.Context, v v1alpha1.Volume) error {
-	if info, err := os.Stat(c.file(v)); err == nil && info.Size() == keySize {
+// openInbox starts to receive keys and credentials from the controller, until ctx is canceled.
+func (n *node) openInbox(ctx context.Context) (err error) {
+	c := n.cfg.Confinement
+	if c == nil {
 		return nil
 	}
-	_, err := c.Key(ctx, v)
-	return err
+	service, err := volumekey.New(c.KeyService)
+	if err != nil {
+		return err
+	}
+	inbox, err := secrets.Open(secrets.Config{Node: n.cfg.Node, Namespace: c.Namespace, API: c.API, Service: service,
+		KeyFile: filepath.Join(n.cfg.Root, replicas.StateDir, "delivery.key"), CacheDir: c.CacheDir})
+	if err != nil {
+		return err
+	}
+	n.cfg.Keys, n.cfg.secrets = inbox, inbox
+	n.background.Go(func() { replicas.Repeat(ctx, n.cfg.Logger, "receive keys", nil, time.Second, inbox.Watch) })
+	n.background.Go(func() {
+		replicas.Repeat(ctx, n.cfg.Logger, "request keys", inbox.Requested, time.Second, inbox.Publish)
+	})
+	return nil
 }

@@ -108,7 +108,7 @@ func (d *podAPI) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Volu
 	if was.Generation != now.Generation {
 		return now, fmt.Errorf("%w: %s is at generation %d, not %d", authority.ErrConflict, now.Name, was.Generation, now.Generation)
 	}
-	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size}
+	by := volume.Server{Node: d.n.cfg.Node, Disk: v.Disk, Owner: true, Size: v.Size, Files: !v.Block}
 	if err := volume.Permit(was, now, by); err != nil {
 		return now, refused("%w", err)
 	}

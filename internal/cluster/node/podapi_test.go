@@ -88,7 +88,7 @@ func TestPodAPI(t *testing.T) {
 	now.Members[0].Disk = "disk-1"
 	_, err = api.Update(ctx, now)
 	require.ErrorIs(t, err, podsocket.ErrRefused, "members cannot be changed")
-	r.api.remove("/api/v1/namespaces/remora-system/secrets/volume-" + v.UID)
+	require.NoError(t, os.Remove(filepath.Join(r.cfg.Root, ".keys", v.Namespace, v.UID)))
 	_, err = api.Key(ctx, "data-db-0")
 	require.ErrorContains(t, err, "restore the key's Secret", "a volume that has a key never gets another")
 

@@ -21,9 +21,9 @@ type Cluster struct {
 	Namespace string // the namespace in which Remora is installed
 	Pod       string // name of the plugin's pod
 	Address   string // HOST:PORT at which the controller fetches the node's report
-	// KeyCache is a directory in memory that outlives the process. It caches volume keys for use
-	// while the API server is unavailable.
-	KeyCache string
+	// CacheDir is a directory in memory that outlives the process. It caches volume keys and the settings of
+	// buckets, for use while the API server or the key service is unavailable.
+	CacheDir string
 	// BackgroundRate is the bytes per second for all rebuilds, scrubs and uploads on the node. Zero
 	// means no limit.
 	BackgroundRate int64
@@ -32,10 +32,6 @@ type Cluster struct {
 	SyncTarget time.Duration
 	// MinShare is the bytes per second below which fair shares slow no tenant. Zero means 16 MiB.
 	MinShare int64
-	// KeyService means that Config.Keys can unwrap keys.
-	KeyService bool
-	// Escrow keeps what restores lost keys on the disk. It may be nil.
-	Escrow replicas.Escrow
 }
 
 // openReplicas sets up replication. It leaves n.replicas nil if every volume has one replica, which is
@@ -45,15 +41,16 @@ func (n *node) openReplicas() (err error) {
 	if c == nil {
 		return nil
 	}
-	keys := cachedKeys{n.cfg.Keys, c.KeyCache}
+	keys := cachedKeys{n.cfg.Keys, c.CacheDir}
 	n.cfg.Keys = keys
 	n.replicas, err = replicas.Open(replicas.Config{
 		Node: n.cfg.Node, Root: n.cfg.Root, Namespace: c.Namespace, Pod: c.Pod, Address: c.Address, API: c.API,
 		Pods: podsOf{n}, Readmit: n.readmitClient, Continue: n.continueRemotely, LostDevices: n.pods.lostDevices,
 		Disks: disksOf{n}, Key: n.key, Event: n.events.enqueue, Logger: n.cfg.Logger,
-		EnsureKey: keys.ensure, PrefetchKey: keys.prefetch, Escrow: c.Escrow, CacheDir: c.KeyCache,
+		CachedKey: keys.cached, Secrets: n.cfg.secrets, CacheDir: c.CacheDir,
 		Read: n.cfg.API.Read, Trace: n.spans,
-		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets, KeyService: c.KeyService,
+		KeepFree: n.space.keepFree, DataDisks: n.disks.data, Budgets: n.cfg.Budgets,
+		KeyService:     n.cfg.Confinement != nil && n.cfg.Confinement.KeyService.Address != "",
 		BackgroundRate: c.BackgroundRate, SyncTarget: c.SyncTarget, MinShare: c.MinShare,
 		Saturated: func(path string) { n.metrics.saturated.WithLabelValues(path).Inc() }})
 	n.disks.replicas, n.admitter.replicas = n.replicas, n.replicas
@@ -75,7 +72,7 @@ func (p *pod) replicationPod() replicas.Pod {
 		Sources: map[string]string{}}
 	if a := p.admission.Load(); a != nil {
 		for _, v := range a.Volumes {
-			if v.readOnly() {
+			if replicationPod.HasSidecar = replicationPod.HasSidecar || !v.Local; v.readOnly() {
 				replicationPod.Sources[v.Name] = v.Claim.Source
 				continue
 			} else if v.shared() {
@@ -83,7 +80,7 @@ func (p *pod) replicationPod() replicas.Pod {
 				continue
 			}
 			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Guest,
-				StartsEmpty: v.StartsEmpty, Remote: v.Remote}
+				StartsEmpty: v.StartsEmpty, Remote: v.Remote, Files: !v.Block}
 		}
 	}
 	return replicationPod

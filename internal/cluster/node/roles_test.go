@@ -117,7 +117,7 @@ func plugin(ctx context.Context, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	cfg.API, cfg.Keys, cfg.Logger = client, kube.Keys{Client: client, Namespace: "remora-system"}, log
+	cfg.API, cfg.Keys, cfg.Logger = client, node.FileKeys{Root: cfg.Root}, log
 	return node.Run(ctx, cfg)
 }
 

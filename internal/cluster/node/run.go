@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/remora-storage/remora/internal/cluster/internal/scrapeauth"
 	"github.com/remora-storage/remora/internal/cluster/node/host"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/datadisk"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
@@ -94,6 +96,9 @@ func Run(ctx context.Context, cfg Config) error {
 	n.spans, flush = telemetry.Open(cfg.Telemetry, n.metrics.registry)
 	defer flush()
 	n.space.loadThresholds()
+	if err := n.openInbox(socketsCtx); err != nil {
+		return err
+	}
 	if err := n.openReplicas(); err != nil {
 		return err
 	}
@@ -249,6 +254,10 @@ func (n *node) listenHTTP() (stop func(), err error) {
 		_, _ = w.Write([]byte("ok\n"))
 	})
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.metrics.registry, promhttp.HandlerOpts{}))
+	if n.replicas != nil {
+		mux.Handle("GET /metrics/sidecars", scrapeauth.Handler(scrapeauth.Config{Review: n.cfg.Cluster.API.MayScrape, Logger: n.cfg.Logger,
+			OnlyTenants: true, Gatherer: func(r *http.Request, _ bool) prometheus.Gatherer { return n.replicas.SidecarMetrics(r.Context()) }}))
+	}
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	done := make(chan struct{})
 	go func() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/finding"
+	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -188,7 +189,7 @@ func (d *diagnosis) refusal(pod *corev1.Pod) *cause {
 	if !d.optedIn(pod.Namespace) {
 		return stops(optIn(pod.Namespace), "its namespace is no longer opted in")
 	}
-	refusals := []string{"KernelTooOld", "KubeletApart", "NotInjected", "DiskMissing"}
+	refusals := []string{volume.ReasonNotGranted, "KernelTooOld", "KubeletApart", "NotInjected", "DiskMissing"}
 	// The kubelet reports nothing while the sidecar's hook runs, so an admitted pod can look unchanged.
 	if !d.admitted(pod) {
 		refusals = append(refusals, "BudgetExceeded", "BudgetInvalid", "NoSuitableDisk", "RestoredWithoutData",

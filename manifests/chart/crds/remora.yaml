@@ -5,6 +5,142 @@ kind: CustomResourceDefinition
 metadata:
   annotations:
     controller-gen.kubebuilder.io/version: v0.23.0
+  name: storagereports.remora.dev
+spec:
+  group: remora.dev
+  names:
+    kind: StorageReport
+    listKind: StorageReportList
+    plural: storagereports
+    singular: storagereport
+  scope: Namespaced
+  versions:
+  - name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          StorageReport is what the controller knows about the volumes of one namespace: their problems, their
+          budget, and those that can be undeleted. The controller keeps one, named remora, in each namespace
+          that has opted in. kubectl remora reads it for users who may not see the rest of the cluster.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          status:
+            description: StorageReportStatus names no object of another tenant.
+            properties:
+              budget:
+                description: Budget is the namespace's limit, and its use.
+                properties:
+                  limit:
+                    description: Limit is the most bytes that the sizes of the volumes
+                      may add up to. 0 means no limit.
+                    format: int64
+                    type: integer
+                  used:
+                    description: Used is the total size of the volumes, in bytes.
+                    format: int64
+                    type: integer
+                type: object
+              deleted:
+                description: Deleted lists the volumes that kubectl remora undelete
+                  can recover, the most recently deleted first.
+                items:
+                  description: DeletedVolume is a volume whose data is still kept.
+                  properties:
+                    claim:
+                      description: Claim is its spec.claim.
+                      type: string
+                    id:
+                      description: ID is its status.id.
+                      type: string
+                    name:
+                      description: Name is the name of the Volume.
+                      type: string
+                    time:
+                      description: Time is when it was deleted.
+                      format: date-time
+                      type: string
+                    until:
+                      description: Until is when its data is deleted.
+                      format: date-time
+                      type: string
+                    used:
+                      description: Used is its status.used.
+                      type: string
+                  required:
+                  - id
+                  - name
+                  - time
+                  - until
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              findings:
+                description: Findings lists the problems that kubectl remora doctor
+                  shows for the namespace, the most severe first.
+                items:
+                  description: Finding is one result of kubectl remora doctor.
+                  properties:
+                    about:
+                      description: About is the kind and the name of the object.
+                      type: string
+                    fix:
+                      description: Fix is a command to run or a change to make.
+                      type: string
+                    level:
+                      description: Level is stops, warns or ok.
+                      type: string
+                    text:
+                      description: Text describes the problem.
+                      type: string
+                  required:
+                  - about
+                  - level
+                  - text
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              system:
+                description: System is the namespace in which Remora is installed.
+                type: string
+              undelete:
+                description: Undelete is the outcome of the last annotation remora.dev/undelete.
+                properties:
+                  refusal:
+                    description: Refusal is why the request was not carried out. It
+                      is empty after a success.
+                    type: string
+                  request:
+                    description: Request is the value of the annotation.
+                    type: string
+                type: object
+            type: object
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
   name: snapshots.remora.dev
 spec:
   group: remora.dev
@@ -739,6 +875,14 @@ spec:
           spec:
             description: Spec holds the settings of a class.
             properties:
+              blockNamespaces:
+                description: |-
+                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
+                  whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+                items:
+                  pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
+                  type: string
+                type: array
               bucket:
                 description: Bucket is where snapshots are stored. Pods created before
                   it was set must be restarted.
@@ -1723,6 +1867,39 @@ spec:
                   accept-loss name it. It is unrelated to metadata.generation.
                 format: int64
                 type: integer
+              grants:
+                description: Grants lists the nodes that may change the Volume, and
+                  what else they get for it.
+                properties:
+                  classes:
+                    description: Classes lists the VolumeClasses whose bucket credentials
+                      the nodes of the replicas get.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  from:
+                    description: From is the source of an unfinished restore, whose
+                      key the restoring node gets.
+                    type: string
+                  generation:
+                    description: Generation is status.generation at the time of the
+                      signature.
+                    format: int64
+                    type: integer
+                  nodes:
+                    description: |-
+                      Nodes lists the nodes that may change the Volume: those of its replicas, and those of the pods that
+                      use it or are about to.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  signature:
+                    description: Signature lets a node prove its grant if the Volume
+                      is lost, or rolled back by a restore of etcd.
+                    type: string
+                type: object
               group:
                 description: Group is the ID of the Raft group. For a volume with
                   standbys, it is also this site's token.
@@ -1936,11 +2113,22 @@ spec:
                 description: Phase is empty until the first replicas exist, and then
                   Bootstrapping, Ready or Deleted.
                 type: string
+              proposedBy:
+                description: ProposedBy is the node that has created the object, until
+                  the controller has accepted it.
+                type: string
               remote:
                 description: |-
                   Remote means that the pod in OwnerPod has a remote mount, and is the only client. A keeper then owns
                   the volume, and OwnerNode is that keeper's node.
                 type: boolean
+              replicaStates:
+                additionalProperties:
+                  type: string
+                description: |-
+                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
+                  only after 15 seconds.
+                type: object
               replicas:
                 description: Replicas is the number of replicas that the volume is
                   being brought to. 0 means 1.
@@ -2206,6 +2394,31 @@ spec:
                 description: UsedInodes is the percentage of the volume's inodes that
                   is in use.
                 type: string
+              verification:
+                description: Verification is the result of the last annotation remora.dev/verify.
+                properties:
+                  healed:
+                    description: Healed is the number of repaired blocks.
+                    format: int64
+                    type: integer
+                  index:
+                    description: Index is the log position at which the replicas were
+                      compared.
+                    format: int64
+                    type: integer
+                  problems:
+                    description: Problems has one sentence for each problem.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  request:
+                    description: Request is the value of the annotation remora.dev/verify.
+                    type: string
+                  same:
+                    description: Same is set if all replicas were the same.
+                    type: boolean
+                type: object
               witness:
                 description: Witness is the node of the witness, if there is one.
                 type: string

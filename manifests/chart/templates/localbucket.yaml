@@ -104,7 +104,7 @@ spec:
   # S3 requests need the access key.
   - ports: [{port: 9446}]
   - from: [{namespaceSelector: {matchLabels: {remora.dev/metrics: allowed}}}]
-    ports: [{port: 9440}, {port: 9447}]
+    ports: [{port: 9447}]
   # The sidecar connects to the keepers, and to a collector, which has no fixed address.
   egress: [{}]
 {{- end }}

@@ -82,23 +82,17 @@ spec:
   matchConstraints:
     resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [secrets]}]
   matchConditions:
-  - name: node-plugin-or-controller
-    expression: >-
-      request.userInfo.username in ['system:serviceaccount:{{ .Release.Namespace }}:remora-node',
-      'system:serviceaccount:{{ .Release.Namespace }}:remora-controller']
+  - {name: the-controller, expression: "request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:remora-controller'"}
   variables:
   - {name: secret, expression: "request.operation == 'DELETE' ? oldObject : object"}
-  - {name: controller, expression: "request.userInfo.username.endsWith(':remora-controller')"}
   validations:
   - expression: >-
-      variables.secret.metadata.name.startsWith('volume-') &&
-      (variables.secret.type == 'remora.dev/volume-key' || variables.controller && variables.secret.type == 'Opaque') ||
-      variables.controller && request.namespace == 'remora-keys' && variables.secret.metadata.name == 'controller-token' &&
-      variables.secret.type == 'Opaque'
+      variables.secret.metadata.name.startsWith('volume-') && variables.secret.type in ['remora.dev/volume-key', 'Opaque'] ||
+      request.namespace == 'remora-keys' && variables.secret.metadata.name == 'controller-identity' && variables.secret.type == 'Opaque'
     reason: Forbidden
     message: >-
-      the node plugin and the controller may only write their own Secrets; allowed: volume-ID of type remora.dev/volume-key,
-      and for the controller remora-keys/controller-token
+      the controller may only write its own Secrets; allowed: volume-ID of type remora.dev/volume-key, and
+      remora-keys/controller-identity
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,7 +1,6 @@
 {{- if eq .Values.mode "node" }}
-# Permissions of the node plugin. An attacker who compromises a node gains them, and can read the
-# keys of all encrypted volumes and change Volume objects. The attacker cannot create, change or
-# delete pods, or read Secrets outside Remora's namespaces.
+# Permissions of the node plugin. An attacker who compromises a node gains them. They include no
+# Secrets, and policies-copies.yaml limits the writes to the node's own objects and Volumes.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: remora-node, namespace: {{ .Release.Namespace }}}
@@ -35,7 +34,9 @@ rules:
 # To read the eviction thresholds from the node's own kubelet. This subresource (Kubernetes 1.33)
 # grants no access to the rest of the kubelet API.
 - {apiGroups: [""], resources: [nodes/configz], verbs: [get]}
-# To authorize the clients that scrape the metrics of tenants from the keeper.
+# To let the API server's pod proxy read the status of sidecars.
+- {apiGroups: [discovery.k8s.io], resources: [endpointslices], resourceNames: [kubernetes], verbs: [get]}
+# To authorize the clients that scrape the metrics of tenants.
 - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
 - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 ---
@@ -45,14 +46,13 @@ metadata: {name: remora-node}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: remora-node}
 subjects: [{kind: ServiceAccount, name: remora-node, namespace: {{ .Release.Namespace }}}]
 ---
-# The keys of encrypted volumes are Secrets in this namespace, which tenants cannot read.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: remora-node, namespace: {{ .Release.Namespace }}}
 rules:
-- {apiGroups: [""], resources: [secrets], verbs: [get, create]}
-# The address book has one ConfigMap per node. An admission policy restricts each node plugin to its
-# own entry, and to the reservations of namespaces' budgets.
+# The address book, the requests for keys and the delivered keys have one ConfigMap per node. An
+# admission policy restricts each node plugin to its own entry and requests, and to the reservations
+# of namespaces' budgets.
 - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch, create, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

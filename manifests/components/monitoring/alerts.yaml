@@ -24,7 +24,7 @@ spec:
       for: 2m
       labels: {severity: warning}
       annotations:
-        summary: The sidecar of pod {{ $labels.pod }} cannot be scraped. Check the sidecar's log, and the NetworkPolicies for port 9440.
+        summary: The sidecar of pod {{ $labels.pod }} cannot be scraped. Check its log, or that of the node plugin if the pod is one.
     - alert: RemoraVolumeHasNoLeader
       expr: sum by (namespace, volume) (remora_replica_leads) == 0
       for: 30s # replicas are scraped at different times

@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
@@ -112,7 +113,7 @@ func whyNotMoved(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject
 // policyOf returns the policy with which the controller runs.
 func policyOf(s *rules.State) placement.Policy {
 	policy := rules.Defaults().Rebalance
-	if i := slices.IndexFunc(s.OwnPods, admin.ReadyController); i >= 0 {
+	if i := slices.IndexFunc(s.OwnPods, diagnosis.ReadyController); i >= 0 {
 		for _, arg := range s.OwnPods[i].Spec.Containers[0].Args {
 			if value, is := strings.CutPrefix(arg, "--rebalance="); is {
 				policy = placement.Policy(value)

@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -93,7 +94,7 @@ func drainable(s *rules.State, node string) error {
 	if !slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), takesPods) {
 		return fmt.Errorf("no other node can run the pods of %s, including Remora's own; uncordon or add a node", node)
 	}
-	if !slices.ContainsFunc(s.OwnPods, admin.ReadyController) {
+	if !slices.ContainsFunc(s.OwnPods, diagnosis.ReadyController) {
 		return fmt.Errorf("a drain of %s waits for a controller, and none is ready: see kubectl remora doctor", node)
 	}
 	return nil
@@ -103,7 +104,7 @@ func warnSingleReplicas(c *admin.Cluster, s *rules.State, node string) {
 	for _, o := range s.Volumes {
 		if v := o.Volume(); v.Voters() == 1 && volume.Bound(&v) == node {
 			c.PrintLine("%s/%s has its only replica on this node and is unavailable while the node is down; to add replicas: %s",
-				o.Namespace, o.Name, admin.GrowCommand(o))
+				o.Namespace, o.Name, diagnosis.GrowCommand(o))
 		}
 	}
 }

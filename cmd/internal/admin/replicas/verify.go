@@ -8,12 +8,15 @@ import (
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/needs"
 )
 
 // Verify compares a volume's replicas while it is in use, and returns an error if they differ.
@@ -26,11 +29,13 @@ func Verify(ctx context.Context, c *admin.Cluster, name string, scrub bool, limi
 		return fmt.Errorf("%s has no data yet; if a pod is waiting for it, see kubectl remora doctor", name)
 	}
 	if len(o.Status.Members) < 2 {
-		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, admin.GrowCommand(o))
+		return fmt.Errorf("%s has one replica, so there is nothing to compare; to add replicas: %s", name, diagnosis.GrowCommand(o))
 	}
 	s, err := c.State(ctx)
-	if err != nil {
+	if err != nil && !apierrors.IsForbidden(err) {
 		return err
+	} else if err != nil {
+		s = nil
 	}
 	if err := awaitInSync(ctx, c, s, o); err != nil {
 		return err
@@ -45,20 +50,18 @@ func Verify(ctx context.Context, c *admin.Cluster, name string, scrub bool, limi
 	if err := c.Annotate(ctx, o, v1alpha1.AnnotationVerify, request); err != nil {
 		return err
 	}
-	var verdict *health.Verdict
+	var verdict v1alpha1.Verification
 	_, err = admin.Await(ctx, limit, func() (bool, error) {
-		err := c.FetchReports(ctx, s)
-		for _, m := range o.Status.Members {
-			if v := s.Replica(o, m).Verdict; v != nil && v.Request == request {
-				verdict = v
-			}
+		err := refresh(ctx, c, s, o)
+		if verdict = o.Status.Verification; s != nil {
+			verdict, _ = s.Verification(o, request)
 		}
-		return verdict != nil, err
+		return verdict.Request == request, err
 	})
 	switch err = errors.Join(err, c.Annotate(context.WithoutCancel(ctx), o, v1alpha1.AnnotationVerify, nil)); {
 	case err != nil:
 		return err
-	case verdict == nil:
+	case verdict.Request != request:
 		return fmt.Errorf("%s: no result within %v; increase --timeout", name, limit)
 	case !verdict.Same || len(verdict.Problems) > 0:
 		problems := plain.Line(strings.Join(verdict.Problems, "; "))
@@ -74,13 +77,26 @@ func Verify(ctx context.Context, c *admin.Cluster, name string, scrub bool, limi
 	return nil
 }
 
+// refresh updates the nodes' reports. For a tenant, s is nil, and refresh updates the Volume instead, in which
+// the controller summarizes them.
+func refresh(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alpha1.VolumeObject) error {
+	if s != nil {
+		return c.FetchReports(ctx, s)
+	}
+	now, err := c.Volume(ctx, o.Name)
+	if err == nil {
+		*o = *now
+	}
+	return err
+}
+
 // awaitInSync waits until all voters are in sync. It waits only as long as a replica's handover
 // from a terminated pod to the keeper takes.
 func awaitInSync(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alpha1.VolumeObject) error {
 	const handoverTimeout = 20 * time.Second
 	var behind []string
 	ok, err := admin.Await(ctx, handoverTimeout, func() (bool, error) {
-		err := c.FetchReports(ctx, s)
+		err := refresh(ctx, c, s, o)
 		behind = nil
 		for _, r := range admin.StatusOf(o, s).Replicas {
 			if r.Role == v1alpha1.RoleVoter && r.State != status.InSync {
@@ -99,6 +115,12 @@ func awaitInSync(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alp
 // awaitDownload waits until the replicas have the content of a lazy restore, without which they have
 // no digest.
 func awaitDownload(ctx context.Context, c *admin.Cluster, s *rules.State, o *v1alpha1.VolumeObject, limit time.Duration) error {
+	if s == nil && needs.ReadsSource(o) {
+		return fmt.Errorf("%s was not compared, because it is still downloading its source snapshot; retry when kubectl remora "+
+			"doctor no longer lists the download", o.Name)
+	} else if s == nil {
+		return nil
+	}
 	d, _ := s.Download(o)
 	if d == nil {
 		return nil

@@ -36,20 +36,25 @@ func (s *State) Accounts() map[string]*budget.Account {
 // admit reports whether the Volume of a claim may be given a size now. If not, it either makes a
 // reservation that a later pass finds, or records an event.
 func (p *pass) admit(c *corev1.PersistentVolumeClaim, volume string, size int64, failed string) bool {
-	limit, invalid := p.Limits.Of(p.Namespaces[c.Namespace])
+	admitted, reason, err := p.reserve(c.Namespace, volume, size)
+	if err != nil {
+		p.warn(c, cmp.Or(reason, failed), "%v", err)
+	}
+	return admitted
+}
+
+// reserve is like admit, but returns the refusal, with its reason if the budget is the cause.
+func (p *pass) reserve(namespace, volume string, size int64) (admitted bool, reason string, _ error) {
+	limit, invalid := p.Limits.Of(p.Namespaces[namespace])
 	switch tooLarge := p.Limits.CheckSize(size); {
 	case tooLarge != nil:
-		p.warn(c, failed, "%v", tooLarge)
+		return false, "", tooLarge
 	case invalid != nil:
-		p.warn(c, budget.ReasonInvalid, "%v", invalid)
-	case limit == 0 || p.accounts[c.Namespace].Holds(volume, size):
-		return true
-	default:
-		if err := p.accounts[c.Namespace].Reserve(map[string]int64{volume: size}); err != nil {
-			p.warn(c, budget.ReasonExceeded, "%v", err)
-		}
+		return false, budget.ReasonInvalid, invalid
+	case limit == 0 || p.accounts[namespace].Holds(volume, size):
+		return true, "", nil
 	}
-	return false
+	return false, budget.ReasonExceeded, p.accounts[namespace].Reserve(map[string]int64{volume: size})
 }
 
 // saveReservations stores new reservations, and removes those that no longer count. An empty ConfigMap

@@ -9,7 +9,8 @@
 //	bound.go      a Volume is assigned to the claim that its PV is bound to
 //	imports.go    a PV that is bound in another namespace gets a copy of its Volume there
 //	expand.go     a claim's request grows its Volume
-//	budget.go     both need a reservation in their namespace's budget first
+//	requests.go   annotations grow a Volume without a claim, or bind it to one
+//	budget.go     new and larger volumes need a reservation in their namespace's budget first
 //	attributes.go a claim's VolumeAttributesClass sets the I/O limits of its Volume
 //	reclaim.go    a released PV deletes its Volume, and then itself
 //	capacity.go   the scheduler learns which nodes have space
@@ -121,6 +122,11 @@ func Decide(s *State) []rules.Action {
 			p.reconcileBound(pv, c)
 		} else {
 			p.reclaim(pv)
+		}
+	}
+	for _, o := range s.Volumes {
+		if request, given := o.Annotations[v1alpha1.AnnotationSize]; given && s.Namespaces[o.Namespace] != nil {
+			p.growOnRequest(o, request)
 		}
 	}
 	p.saveReservations()

@@ -26,6 +26,8 @@ func TestProvisioning(t *testing.T) {
 	clear(c.Annotations)
 	require.Empty(t, w.settle(), "the claim waits for its first pod")
 	c.Annotations[annotationProvisioner] = pvc.Driver
+	require.Empty(t, w.settle(), "the namespace has no grant for block mode")
+	w.allowBlock()
 	require.Equal(t, []string{"create Volume", "create PV"}, w.settle())
 	o := w.Volumes[0]
 	require.Equal(t, v1alpha1.VolumeObjectSpec{Class: "replicated", Size: 1 << 30, Replicas: 3, KeepFor: "1h", Claim: "data", FS: "xfs"}, o.Spec)

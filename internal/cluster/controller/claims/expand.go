@@ -30,7 +30,7 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 		pv.Spec.Capacity = c.Status.Capacity
 		p.write(rules.Update, pv)
 	case problem != nil:
-		p.warn(c, "VolumeResizeFailed", "%v", problem)
+		p.warn(c, ReasonResizeFailed, "%v", problem)
 	case request.Cmp(*capacity) <= 0:
 	case size > o.Spec.Size && !p.mayGrow(o, c, size):
 	case !resizing || c.Status.AllocatedResources != nil && c.Status.AllocatedResources.Storage().Cmp(request) < 0:
@@ -57,10 +57,10 @@ func (p *pass) expand(o *v1alpha1.VolumeObject, pv *corev1.PersistentVolume, c *
 
 func (p *pass) mayGrow(o *v1alpha1.VolumeObject, c *corev1.PersistentVolumeClaim, size int64) bool {
 	if err := p.CheckGrowth(o, size); err != nil {
-		p.warn(c, "VolumeResizeFailed", "%v", err)
+		p.warn(c, ReasonResizeFailed, "%v", err)
 		return false
 	}
-	return p.admit(c, o.Name, size, "VolumeResizeFailed")
+	return p.admit(c, o.Name, size, ReasonResizeFailed)
 }
 
 func isResizing(c corev1.PersistentVolumeClaimCondition) bool {

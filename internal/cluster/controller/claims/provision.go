@@ -30,6 +30,9 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	i := slices.IndexFunc(p.StorageClasses, func(sc *storagev1.StorageClass) bool { return sc.Name == pvc.Class(c) })
 	if i < 0 || p.pvs[nameFor(c)] != nil || p.Namespaces[c.Namespace] == nil {
 		return
+	} else if name, given := c.Annotations[v1alpha1.AnnotationVolume]; given {
+		p.bindOnRequest(c, name)
+		return
 	} else if ref := c.Spec.DataSourceRef; hasPopulator(c) {
 		p.do(rules.Notify, c, "AwaitingPopulator", "waiting for the volume populator of %s.%s to fill the claim", ref.Kind, *ref.APIGroup)
 		return
@@ -59,6 +62,8 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 			"claim; fix: kubectl label namespace %[1]s %s/injection=enabled", c.Namespace, spec.Domain)
 	case o == nil && class.CheckNamespace(c.Namespace) != nil:
 		p.warn(c, "ProvisioningFailed", "StorageClass %s: %v", sc.Name, class.CheckNamespace(c.Namespace))
+	case o == nil && v.Mode == spec.ModeBlock && class.CheckBlock(c.Namespace) != nil && len(p.awaitingClaims[c.Namespace+"/"+c.Name]) == 0:
+		p.warn(c, "ProvisioningFailed", "StorageClass %s: %v", sc.Name, class.CheckBlock(c.Namespace))
 	case c.Namespace == v1alpha1.LocalBucketName && class.Bucket.URL == v1alpha1.LocalBucketURL:
 		p.warn(c, "ProvisioningFailed", "StorageClass %s has VolumeClass %s, which uses the local bucket, so the bucket would "+
 			"depend on itself; fix: unset the Helm value localBucket.storageClass, and delete this claim", sc.Name, v.Class)

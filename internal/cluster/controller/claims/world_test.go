@@ -154,3 +154,9 @@ func apply[T metav1.Object](w *world, list *[]T, verb rules.Verb, o T) {
 		(*list)[i] = o
 	}
 }
+
+func (w *world) allowBlock() {
+	class := w.VolumeClasses[spec.ReplicatedClass]
+	class.BlockNamespaces = []string{"sh*"}
+	w.VolumeClasses[spec.ReplicatedClass] = class
+}

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -74,6 +75,7 @@ func (p *pass) forgetContacts() {
 	for _, m := range p.Contacts {
 		node := health.ParseContact(m.Name, nil).Node
 		if p.Nodes[node].Object == nil && p.lasted(p.ReplaceAfter, fact{what: "gone", of: node}) {
+			p.do(Delete, delivery.Requests{}.ConfigMap(m.Namespace, node), Event{}) // and with it the node's keys
 			p.do(Delete, m, Event{})
 		}
 	}

@@ -123,9 +123,11 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 	volume.Protect(o) // so that nodes can tell a deletion from the loss of the object
 	o.Set(o.Volume()) // gives a Volume of an older version its ID and labels
 	volume.Label(o)
-	outdated := p.summary.present(o)
+	regranted := p.grants.update(o, was)
+	outdated := p.summary.present(o) || regranted
 	if o.Status.Generation != was.Status.Generation || v.Phase == v1alpha1.VolumeReady && !reflect.DeepEqual(o.Status, was.Status) || outdated ||
 		o.Spec != was.Spec || !maps.Equal(o.Labels, was.Labels) || len(o.Finalizers) != len(was.Finalizers) || !maps.Equal(o.Annotations, was.Annotations) {
+		p.grants.sign(o)
 		p.do(Update, o, event)
 	} else if event.Reason != "" {
 		p.do(Notify, o, event)

@@ -13,6 +13,7 @@
 //	nodes.go     detection of lost nodes, from two failure signals
 //	outages.go   lost zones, mass failures, and an isolated controller
 //	blocked.go   blocked writes, failed links and slow disks; rescue.go moves their pods
+//	grants.go    which nodes may change a Volume, or create one
 //	sizing.go    the first placement, and scaling
 //	standby.go   the node of a standby
 //	replicas.go  replacement, accept-loss and garbage
@@ -172,6 +173,7 @@ type pass struct {
 	guards  *guardRules
 	pods    *podRules
 	summary *summarizer
+	grants  *grantRules
 }
 
 func (d *Decider) newPass(s *State) *pass {
@@ -195,6 +197,8 @@ func (d *Decider) Decide(s *State) []Action {
 		p.pods.reconcilePods()
 	}
 	p.guards.guardNodes()
+	p.grants = p.newGrantRules()
+	p.grants.reviewProposals()
 	p.reconcileVolumes()
 	if !p.isolated {
 		p.guards.maintainSpares()

@@ -40,6 +40,14 @@ type State struct {
 	// BoundClaims holds the claims of Bound, under the same keys.
 	BoundClaims map[string]*corev1.PersistentVolumeClaim
 
+	// Proposals lists the Volumes that nodes have created and the controller has yet to accept. They are not
+	// in Volumes.
+	Proposals []*v1alpha1.VolumeObject
+	// Slots has an entry for each bound pod that is starting with annotated volumes.
+	Slots map[types.UID]PodSlot
+	// GrantKey signs grants. It is nil where nodes need none, as in dev mode.
+	GrantKey volume.GrantKey
+
 	Contacts   []*corev1.ConfigMap
 	Tombstones []*corev1.ConfigMap
 	// Parsed may hold the decoded form of Tombstones; see Tombstone.

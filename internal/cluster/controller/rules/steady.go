@@ -67,8 +67,9 @@ func (p *pass) splitSteady() (due, skipped []*v1alpha1.VolumeObject) {
 		}
 		h.lastPass = p.passes
 		_, lookedUp := p.Orphans[o.UID] // known for this pass only
-		steady := p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion && len(o.Status.Clients) == 0
-		if steady && !lookedUp && !p.inRotation(i) && !slices.Contains(p.move.Volumes, o) {
+		steady := p.healthy[o] && h.steadyAt != "" && h.steadyAt == o.ResourceVersion && len(o.Status.Clients) == 0 &&
+			o.Annotations[v1alpha1.AnnotationVerify] == ""
+		if steady && !lookedUp && !p.grants.awaited(o) && !p.inRotation(i) && !slices.Contains(p.move.Volumes, o) {
 			skipped = append(skipped, o)
 		} else {
 			due = append(due, o)

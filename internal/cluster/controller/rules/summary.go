@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -42,6 +43,28 @@ func (s *State) Copies(o *v1alpha1.VolumeObject) string {
 		return "0/0"
 	}
 	return fmt.Sprintf("%d/%d", s.replicasInSync(o), cmp.Or(o.Spec.Replicas, new(o.Volume()).DesiredReplicas()))
+}
+
+// ReplicaState returns the state of a member as users see it.
+func (s *State) ReplicaState(o *v1alpha1.VolumeObject, m v1alpha1.Member) string {
+	switch reported := s.Replica(o, m).State; {
+	case m.Lost:
+		return status.Lost
+	case reported == "" && s.Diagnose(o, m).Cause == CausePluginSilent:
+		return status.Unknown
+	default:
+		return cmp.Or(reported, status.Offline)
+	}
+}
+
+// Verification returns the result of a request to compare a volume's replicas, if one of them reports it.
+func (s *State) Verification(o *v1alpha1.VolumeObject, request string) (_ v1alpha1.Verification, verified bool) {
+	for _, m := range o.Status.Members {
+		if v := s.Replica(o, m).Verdict; v != nil && v.Request == request && request != "" {
+			return v1alpha1.Verification(*v), true
+		}
+	}
+	return v1alpha1.Verification{}, false
 }
 
 func (s *State) replicasInSync(o *v1alpha1.VolumeObject) (n int) {
@@ -76,6 +99,9 @@ func (p *summarizer) summarize(o *v1alpha1.VolumeObject) (event Event) {
 			p.updateUsage(o)
 		}
 	}()
+	if result, verified := p.Verification(o, o.Annotations[v1alpha1.AnnotationVerify]); verified {
+		st.Verification = result
+	}
 	avoid := p.avoid(o)
 	conditions := []metav1.Condition{p.readyCondition(o), p.copiesCondition(o), p.diskSpaceCondition(o), p.ownerNodeCondition(o)}
 	ready := conditions[0].Status == metav1.ConditionTrue
@@ -96,7 +122,10 @@ func (p *summarizer) summarize(o *v1alpha1.VolumeObject) (event Event) {
 	if bad && !p.lasted(degradedGrace, fact{"unwell", string(o.UID), o.ResourceVersion}) && !urgent {
 		return event
 	}
-	st.Avoid, st.Copies = avoid, p.Copies(o)
+	st.Avoid, st.Copies, st.ReplicaStates = avoid, p.Copies(o), make(map[string]string, len(st.Members))
+	for _, m := range st.Members {
+		st.ReplicaStates[m.Replica] = p.ReplicaState(o, m)
+	}
 	for _, c := range conditions {
 		c.LastTransitionTime = metav1.NewTime(p.Now)
 		if apimeta.SetStatusCondition(&st.Conditions, c) && c.Status == metav1.ConditionFalse {

@@ -26,7 +26,9 @@ type Config struct {
 	Gatherer func(r *http.Request, withTenants bool) prometheus.Gatherer
 	// Review reports whether a token may read all metrics. If it is nil, every client may.
 	Review func(ctx context.Context, token string) (bool, error)
-	Logger *slog.Logger
+	// OnlyTenants means that all series are those of tenants, so that a request without a token is refused.
+	OnlyTenants bool
+	Logger      *slog.Logger
 }
 
 const (
@@ -56,7 +58,10 @@ func Handler(cfg Config) http.Handler {
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if h.Review != nil && hasToken {
+	if h.Review != nil && !hasToken && h.OnlyTenants {
+		http.Error(w, "these metrics need a bearer token; see docs/reference/metrics.md", http.StatusUnauthorized)
+		return
+	} else if h.Review != nil && hasToken {
 		if status, why := h.authorize(r.Context(), token); status != http.StatusOK {
 			http.Error(w, why, status)
 			return
@@ -70,7 +75,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			h.Logger.Warn("a scrape without a bearer token gets no metrics of tenants; see docs/reference/metrics.md", "client", r.RemoteAddr)
 		})
 	}
-	promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError}).ServeHTTP(w, r)
+	promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError,
+		EnableOpenMetrics: r.URL.Query().Get("exemplars") == "true"}).ServeHTTP(w, r)
 }
 
 func (h *handler) authorize(ctx context.Context, token string) (status int, why string) {

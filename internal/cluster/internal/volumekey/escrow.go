@@ -19,7 +19,7 @@ type Escrow struct {
 // Escrow returns a node's Escrow for a key. The Secret has only the name and the labels of the key's Secret.
 // The Service may be nil.
 func (s *Service) Escrow(ctx context.Context, secret *corev1.Secret, keyID string, key []byte, node string) (Escrow, error) {
-	if !s.wraps() {
+	if !s.Wraps() {
 		return Escrow{KeyID: keyID, Share: hex.EncodeToString(Split(key, node))}, nil
 	}
 	err := s.Write(ctx, secret, key)

@@ -96,7 +96,8 @@ func NewInProcess(key string, engine Engine) *Service {
 	return &Service{cfg: Config{Key: key}, engine: engine}
 }
 
-func (s *Service) wraps() bool { return s != nil && s.cfg.Key != Unwrapped }
+// Wraps reports whether new keys are wrapped. The Service may be nil.
+func (s *Service) Wraps() bool { return s != nil && s.cfg.Key != Unwrapped }
 
 func (s *Service) encrypt(ctx context.Context, plain []byte) (string, error) {
 	return s.transit(ctx, s.cfg.Key, "encrypt", "plaintext", base64.StdEncoding.EncodeToString(plain), "ciphertext")

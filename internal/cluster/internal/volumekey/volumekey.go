@@ -17,7 +17,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -38,6 +40,21 @@ func Parse(text []byte) ([]byte, error) {
 
 // Format encodes a key for storage without a key service.
 func Format(key []byte) []byte { return []byte(hex.EncodeToString(key) + "\n") }
+
+// NewSecret returns the Secret, in the namespace in, for the key of a tenant's volume. It has no data.
+func NewSecret(in, tenant, id string) *corev1.Secret {
+	return &corev1.Secret{Type: "remora.dev/volume-key", ObjectMeta: metav1.ObjectMeta{Namespace: in, Name: volume.KeySecret(id),
+		Labels: map[string]string{volume.LabelKeyNamespace: tenant}}}
+}
+
+// Plain returns the data of a Secret with an unwrapped key.
+func Plain(key []byte) map[string][]byte { return map[string][]byte{fieldKey: Format(key)} }
+
+// Matches reports whether a key is valid, and has the given ID unless that is empty.
+func Matches(key []byte, keyID string) bool {
+	keys, err := seal.New(key, "")
+	return err == nil && (keyID == "" || keys.ID() == keyID)
+}
 
 // Read returns the key in a Secret. The Service may be nil.
 func (s *Service) Read(ctx context.Context, secret *corev1.Secret) ([]byte, error) {
@@ -71,8 +88,8 @@ func bind(secret *corev1.Secret, key []byte) []byte {
 // Write puts a key into a Secret that has its name and labels. It succeeds only if the key can be
 // read back, and otherwise leaves the Secret unchanged. The Service may be nil.
 func (s *Service) Write(ctx context.Context, secret *corev1.Secret, key []byte) error {
-	if !s.wraps() {
-		secret.Data, secret.Immutable = map[string][]byte{fieldKey: Format(key)}, new(true)
+	if !s.Wraps() {
+		secret.Data, secret.Immutable = Plain(key), new(true)
 		return nil
 	}
 	wrapped, err := s.encrypt(ctx, bind(secret, key))

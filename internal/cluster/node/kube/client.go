@@ -1,5 +1,5 @@
 // Package kube adapts client-go to the node plugin. It reads a few kinds of objects, and writes
-// Volumes, key Secrets, the node's contact ConfigMap and events. It has no caches and needs no
+// Volumes, the node's ConfigMaps and events. It has no caches and needs no
 // discovery, so the plugin starts while the API server is unavailable.
 package kube
 
@@ -38,6 +38,12 @@ var ErrRefused = errors.New("refused")
 
 // ErrConflict means that the object already exists, or has changed since it was read.
 var ErrConflict = volume.ErrConflict
+
+// ErrForbidden means that RBAC or an admission policy has denied the request. It matches ErrRefused too.
+var ErrForbidden = errors.New("forbidden")
+
+// ReadFunc reads the object at an API path, as Client.Read does.
+type ReadFunc func(ctx context.Context, path string, into any) (found bool, err error)
 
 // Client sends requests to the API server. It is safe for concurrent use.
 type Client struct {
@@ -108,6 +114,8 @@ func classify[T any](result T, err error) (T, error) {
 		err = fmt.Errorf("%w: %w: %w", ErrRefused, ErrNotFound, err)
 	case code == http.StatusConflict:
 		err = fmt.Errorf("%w: %w: %w", ErrRefused, ErrConflict, err)
+	case code == http.StatusForbidden:
+		err = fmt.Errorf("%w: %w: %w", ErrRefused, ErrForbidden, err)
 	case code == http.StatusBadRequest: // such as a field that an outdated CRD lacks
 		err = fmt.Errorf("%w: %w; apply the manifests of this version", ErrRefused, err)
 	case code/100 == 4 && code != http.StatusTooManyRequests:

@@ -165,7 +165,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 	slices.Sort(webhook)
 	require.Equal(t, slices.Compact(webhook), granted(t, "base/rbac-webhook.yaml", "remora-webhook"))
 
-	ctx, v, keys := t.Context(), &v1alpha1.VolumeObject{}, kube.Keys{Client: c, Namespace: "remora-system"}
+	ctx, v := t.Context(), &v1alpha1.VolumeObject{}
 	v.Namespace, v.Name = "shop", "data-db-0"
 	calls := map[string]func() error{
 		"ConfigMaps": func() error { _, err := c.ConfigMaps(ctx, "remora-system", "label"); return err },
@@ -192,19 +192,18 @@ func TestRBACMatchesRequests(t *testing.T) {
 		require.NoError(t, calls[name](), name)
 	}
 	for _, path := range []string{"/api/v1/namespaces/shop/persistentvolumeclaims/data", "/api/v1/persistentvolumes/pvc-1",
-		"/api/v1/nodes/n1", "/apis/apps/v1/namespaces/shop/statefulsets/db", "/apis/apps/v1/namespaces/shop/daemonsets/log"} {
+		"/api/v1/nodes/n1", "/apis/apps/v1/namespaces/shop/statefulsets/db", "/apis/apps/v1/namespaces/shop/daemonsets/log",
+		"/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"} {
 		_, err := c.Read(ctx, path, &metav1.PartialObjectMetadata{})
 		require.NoError(t, err)
 	}
 	_, err = kube.Reservations{Client: c, Namespace: "remora-system"}.Reservations(ctx, "budget.shop")
 	require.NoError(t, err)
-	_, err = keys.Make(ctx, v1alpha1.Volume{Namespace: "shop", UID: "u"}, []byte("key"))
-	require.Error(t, err, "the server has no keys")
 	require.Equal(t, slices.Sorted(maps.Keys(asked)), granted(t, "base/rbac-node.yaml", "remora-node"))
 
 	// A privileged sidecar never queries the kubelet, has no peers or claims, and stores its keys on the
 	// node. All users can already read VolumeClasses.
-	for _, not := range []string{"get nodes/configz", "get secrets", "create secrets", "get volumeclasses.remora.dev",
+	for _, not := range []string{"get nodes/configz", "get endpointslices.discovery.k8s.io", "get volumeclasses.remora.dev",
 		"get persistentvolumeclaims", "get persistentvolumes", "get statefulsets.apps", "get daemonsets.apps", "get nodes",
 		"watch volumes.remora.dev", "list configmaps", "watch configmaps", "create configmaps", "update configmaps",
 		"get configmaps", "create tokenreviews.authentication.k8s.io", "create subjectaccessreviews.authorization.k8s.io"} {

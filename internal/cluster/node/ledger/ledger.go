@@ -35,15 +35,13 @@ type API interface {
 	UpdateVolume(ctx context.Context, v *v1alpha1.VolumeObject) (*v1alpha1.VolumeObject, error)
 }
 
-// Config configures a Ledger. All fields but EnsureKey are required.
+// Config configures a Ledger. All fields are required.
 type Config struct {
 	Node    string
 	Dir     string
 	API     API
 	Changed func() // called after each change; must not block or call the Ledger
-	// EnsureKey stores a volume's key in the API server again, if that has lost it.
-	EnsureKey func(context.Context, v1alpha1.Volume) error
-	Logger    *slog.Logger
+	Logger  *slog.Logger
 }
 
 // Record is what the node knows about one volume.
@@ -77,6 +75,8 @@ type Ledger struct {
 
 	mu      sync.Mutex
 	records map[key]Record // changed under both mutexes, and read under either
+	// unrepaired holds the records whose objects were rolled back to a version that does not grant this node.
+	unrepaired map[key]bool
 }
 
 type key struct{ namespace, id string }
@@ -90,7 +90,7 @@ func Open(cfg Config) (*Ledger, error) {
 		return nil, err
 	}
 	files, err := filepath.Glob(filepath.Join(cfg.Dir, "*.json"))
-	l := &Ledger{cfg: cfg, writeFile: WriteFile, records: map[key]Record{}}
+	l := &Ledger{cfg: cfg, writeFile: WriteFile, records: map[key]Record{}, unrepaired: map[key]bool{}}
 	for _, file := range files {
 		var r Record
 		if err := ReadFile(file, &r); err != nil || r.Object == nil {

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
@@ -139,14 +138,14 @@ func TestARolledBackExpansionIsRepaired(t *testing.T) {
 	require.Equal(t, grown.Spec.Size, api.Object.Spec.Size)
 }
 
-func TestAKeyThatIsNewerThanTheBackupIsRestored(t *testing.T) {
-	l, api := granted(t)
-	backup, restored := api.Object, ""
-	l.cfg.EnsureKey = func(_ context.Context, v v1alpha1.Volume) error { restored = v.KeyID; return nil }
-	require.NoError(t, l.Observe(t.Context(), api.Change(func(v *v1alpha1.Volume) { v.KeyID = "key" })))
-	require.Empty(t, restored)
-
-	api.Object = backup
+func TestAnotherNodesProposalIsIgnored(t *testing.T) {
+	api := &volumetest.API{Object: volumetest.Ready("db-0", "n2", "n1")}
+	l := open(t, t.TempDir(), api)
+	api.Object.Status.ProposedBy = "n2"
+	require.NoError(t, l.Observe(t.Context(), api.Object))
 	require.NoError(t, l.Refresh(t.Context(), "shop", "data-db-0"))
-	require.Equal(t, "key", restored)
+	require.Empty(t, l.All())
+	api.Object.Status.ProposedBy = ""
+	require.NoError(t, l.Observe(t.Context(), api.Object))
+	require.Len(t, l.All(), 1)
 }

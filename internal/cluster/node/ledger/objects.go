@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,7 +17,7 @@ func (l *Ledger) Listed(ctx context.Context, all []v1alpha1.VolumeObject) error 
 	listed := map[key]bool{}
 	var errs []error
 	for i := range all {
-		listed[keyOf(&all[i])] = true
+		listed[keyOf(&all[i])] = listed[keyOf(&all[i])] || l.trusts(&all[i])
 		errs = append(errs, l.Observe(ctx, &all[i]))
 	}
 	for _, r := range l.All() {
@@ -30,6 +31,9 @@ func (l *Ledger) Listed(ctx context.Context, all []v1alpha1.VolumeObject) error 
 // Observe records a possibly stale version of an object. If it contradicts the record, Observe
 // rereads the object from the API server.
 func (l *Ledger) Observe(ctx context.Context, o *v1alpha1.VolumeObject) error {
+	if !l.trusts(o) {
+		return nil
+	}
 	if r, known := l.Find(o.Namespace, o.Name); !known || r.Object.UID == o.UID && !r.Gone {
 		if newer, err := l.accept(o); newer == nil {
 			return err
@@ -76,7 +80,7 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 	for {
 		before, known := l.Find(namespace, name)
 		o, err := l.cfg.API.Volume(ctx, namespace, name)
-		missing := errors.Is(err, kube.ErrNotFound)
+		missing := errors.Is(err, kube.ErrNotFound) || err == nil && !l.trusts(o)
 		if err != nil && !missing {
 			return err
 		}
@@ -90,32 +94,49 @@ func (l *Ledger) Refresh(ctx context.Context, namespace, name string) error {
 		}
 		newer, err := l.accept(o)
 		if newer == nil {
+			l.setUnrepaired(o, false)
 			return err
 		}
 		if known && !volume.Behind(o, before.Object) {
 			return nil // the record was updated concurrently, so the read was merely stale
 		}
-		l.restoreKey(ctx, o, newer)
 		volume.Restore(o, newer, time.Now())
 		if _, err = l.cfg.API.UpdateVolume(ctx, o); err == nil {
 			l.cfg.Logger.Warn("repaired a Volume that had been rolled back, probably by an etcd restore",
 				"namespace", namespace, "volume", name, "epoch", o.Status.Epoch)
 		} else if !errors.Is(err, kube.ErrConflict) {
+			if errors.Is(err, kube.ErrForbidden) {
+				l.setUnrepaired(o, true)
+			}
 			return err
 		}
 	}
 }
 
-// restoreKey restores a key that is newer than the backup of etcd from which o came. A failure must not delay
-// the repair of o, because a Pending volume could be mounted empty.
-func (l *Ledger) restoreKey(ctx context.Context, o, newer *v1alpha1.VolumeObject) {
-	if l.cfg.EnsureKey == nil || o.Status.KeyID != "" || newer.Status.KeyID == "" {
-		return
+// Unrepaired returns the records whose objects the node may repair only after it has proven its grant.
+func (l *Ledger) Unrepaired() (all []Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for k := range l.unrepaired {
+		if r, known := l.records[k]; known && !r.Gone {
+			all = append(all, r)
+		}
 	}
-	if err := l.cfg.EnsureKey(ctx, newer.Volume()); err != nil {
-		l.cfg.Logger.Error("cannot restore the key of a Volume that was rolled back; restore its Secret from a backup",
-			"namespace", o.Namespace, "volume", o.Name, "err", err)
+	slices.SortFunc(all, func(a, b Record) int { return cmp.Compare(a.Object.ID(), b.Object.ID()) })
+	return all
+}
+
+func (l *Ledger) setUnrepaired(o *v1alpha1.VolumeObject, unrepaired bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if delete(l.unrepaired, keyOf(o)); unrepaired {
+		l.unrepaired[keyOf(o)] = true
 	}
+}
+
+// trusts reports whether the node may act on an object. Any node can propose any object.
+func (l *Ledger) trusts(o *v1alpha1.VolumeObject) bool {
+	return !volume.Proposed(o) || o.Status.ProposedBy == l.cfg.Node && !volume.IsRevived(o)
 }
 
 // vanished records that an object no longer exists. The record of a volume that the controller does
@@ -124,7 +145,7 @@ func (l *Ledger) vanished(o *v1alpha1.VolumeObject, displaced bool) error {
 	return l.UpdateRecord(o, func(r *Record) error {
 		switch {
 		case r.Object == nil || r.Object.UID != o.UID: // the object has already been recreated
-		case volume.Protected(o) || new(o.Volume()).UsesReplicaGroup():
+		case !volume.Proposed(r.Object) && (volume.Protected(o) || new(o.Volume()).UsesReplicaGroup()):
 			r.Gone, r.Retired = true, r.Retired || displaced
 		default:
 			*r = Record{}

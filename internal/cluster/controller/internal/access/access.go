@@ -4,11 +4,12 @@ package access
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/url"
 	"slices"
-	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -51,20 +52,21 @@ type Client struct {
 	Namespace string              // the namespace in which Remora is installed
 	State     func() *rules.State // the latest state of the cluster, read-only
 	Keys      *volumekey.Service  // nil without a key service
+	// Certificate authenticates the controller to node plugins.
+	Certificate tls.Certificate
 	Connections
-
-	token atomic.Pointer[string]
 }
 
-// Relay returns a client for a namespace's part of the bucket of a class, through any node's keeper.
+// Relay returns a client for a namespace's part of the bucket of a class, through the keeper of any node
+// that has the credentials.
 func (c *Client) Relay(namespace, class string) *relay.Client {
 	access := func(ctx context.Context) (a identity.Access, _ error) {
-		for name, n := range c.State().Nodes { // map iteration picks a random node
-			if n.Report != nil && n.Report.Keeper {
-				return callPlugin[identity.Access](ctx, c, name, health.RelayPath, url.Values{"tenant": {namespace}})
-			}
+		s := c.State()
+		nodes := slices.DeleteFunc(s.BucketNodes(volume.BucketRef(class).Class()), func(node string) bool { return !s.HasKeeper(node) })
+		if len(nodes) == 0 {
+			return a, errors.New("no node has a keeper")
 		}
-		return a, errors.New("no node has a keeper")
+		return callPlugin[identity.Access](ctx, c, nodes[rand.IntN(len(nodes))], health.RelayPath, url.Values{"tenant": {namespace}})
 	}
 	return relay.NewClient(access, func(string) string { return class })
 }

@@ -10,17 +10,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cachefs/seal"
+	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/upload"
-	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -111,8 +110,7 @@ func (r *Volumes) keysOfCopy(ctx context.Context, in *inventory.Client, h pvc.Sn
 func (r *Volumes) ensureKey(ctx context.Context, h pvc.SnapshotHandle) (*seal.Keys, error) {
 	key := make([]byte, 32)
 	_, _ = rand.Read(key) // never fails (crypto/rand)
-	s := &corev1.Secret{Type: "remora.dev/volume-key", ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace,
-		Name: volume.KeySecret(h.Name), Labels: map[string]string{volume.LabelKeyNamespace: h.Namespace}}}
+	s := volumekey.NewSecret(v1alpha1.KeysNamespace, h.Namespace, h.Name)
 	err := r.Keys.Write(ctx, s, key)
 	if err == nil {
 		err = r.Live.Create(ctx, s)

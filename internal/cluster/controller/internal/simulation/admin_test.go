@@ -61,6 +61,7 @@ func (w *world) installClasses(adjust func(*v1alpha1.VolumeClass, *storagev1.Sto
 			url = firstBucket
 			class.Spec.Ship, class.Spec.Standby = "30s", &v1alpha1.StandbyPolicy{}
 		}
+		class.Spec.BlockNamespaces = []string{"*"}
 		w.setBucket(class, url)
 		w.setPolicy(class)
 		w.admin.classes = append(w.admin.classes, class)

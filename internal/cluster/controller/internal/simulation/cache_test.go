@@ -73,8 +73,6 @@ func (c *informers) apply(next change) {
 	var o client.Object
 	if class, ok := next.object.(*v1alpha1.VolumeClass); ok {
 		o = asUnstructured(class)
-	} else if _, ok := next.object.(*corev1.Secret); ok && next.object.GetNamespace() != v1alpha1.KeysNamespace {
-		return
 	} else {
 		o = next.object.DeepCopyObject().(client.Object)
 	}

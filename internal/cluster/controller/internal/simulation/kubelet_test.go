@@ -107,6 +107,9 @@ func (n *node) admit(pod *corev1.Pod, o *v1alpha1.VolumeObject) *v1alpha1.Volume
 		return nil
 	case o.Spec.ReadOnly:
 		return o
+	case !volume.Granted(o, n.name):
+		w.count("effect: a pod waits for its node's grant")
+		return nil
 	case o.Shared():
 		return n.admitClient(pod, o)
 	}

@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/datasource"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/site"
@@ -91,8 +90,7 @@ func (s *step) checkImport(ctx context.Context, found inventory.Namesake) error 
 }
 
 func (s *step) storeKey(ctx context.Context, id string, key []byte) error {
-	secret := &corev1.Secret{Type: "remora.dev/volume-key", ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace,
-		Name: volume.KeySecret(id), Labels: map[string]string{volume.LabelKeyNamespace: s.o.Namespace}}}
+	secret := volumekey.NewSecret(s.Namespace, s.o.Namespace, id)
 	if err := s.Keys.Write(ctx, secret, key); err != nil {
 		return err
 	}

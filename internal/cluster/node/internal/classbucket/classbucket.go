@@ -17,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
@@ -27,7 +29,9 @@ type Config struct {
 	Namespace string // the namespace in which Remora is installed
 	CacheDir  string // a directory in memory that outlives the process
 	Read      kube.ReadFunc
-	Logger    *slog.Logger
+	// Credentials returns the data of a Secret in that namespace; see secrets.Inbox.
+	Credentials func(ctx context.Context, secret string) (map[string][]byte, error)
+	Logger      *slog.Logger
 }
 
 // Source looks buckets up. It is safe for concurrent use.
@@ -41,6 +45,9 @@ func New(cfg Config) *Source { return &Source{cfg: cfg} }
 
 // cachedBucketTimeout limits the wait for the API server when the bucket's settings are cached.
 const cachedBucketTimeout = 2 * time.Second
+
+// deliveryTimeout is how long the credentials of a class may take to arrive after its first volume.
+const deliveryTimeout = time.Second
 
 var bucketRef = regexp.MustCompile(`^[^@+]+([@+][0-9a-f]{24})?$`)
 
@@ -66,8 +73,13 @@ func (s *Source) Get(ctx context.Context, name string) (podsocket.Bucket, error)
 	if err == nil {
 		b, err = s.resolve(ctx, ref, class)
 	}
+	if b.Withheld && known && cached.Secret == b.Secret {
+		b.Withheld, b.Variables, b.Address = false, cached.Variables, cached.Address
+	}
 	switch refused := errors.Is(err, podsocket.ErrRefused); {
 	case ref.Direct():
+	case err == nil && b.Withheld:
+		b.Paused = class.Status.Bucket.Paused
 	case err == nil:
 		b.Paused = class.Status.Bucket.Paused
 		s.store(volume.RefsInUse(ref.Class(), class.Spec.Bucket, class.Status.Bucket), b)
@@ -85,7 +97,7 @@ type volumeClass struct {
 	Status v1alpha1.VolumeClassStatus
 }
 
-// resolve finds a bucket of a class, and reads its Secret from the API server.
+// resolve finds a bucket of a class, with the credentials that the controller has delivered.
 func (s *Source) resolve(ctx context.Context, ref volume.BucketRef, class volumeClass) (b podsocket.Bucket, _ error) {
 	name := ref.Class()
 	named, found := ref.Resolve(class.Spec.Bucket, class.Status.Bucket)
@@ -100,16 +112,23 @@ func (s *Source) resolve(ctx context.Context, ref volume.BucketRef, class volume
 	case named.URL == "" || len(validation.IsDNS1123Subdomain(named.Secret)) > 0:
 		return b, podsocket.Refusef("VolumeClass %s does not exist or has no valid spec.bucket", name)
 	}
-	data, err := s.cfg.Read.Secret(ctx, s.cfg.Namespace, named.Secret)
+	timeout := deliveryTimeout
+	if class.Status.Bucket.Paused { // the controller waits for every keeper
+		timeout = 0
+	}
+	waiting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	data, err := s.cfg.Credentials(waiting, named.Secret)
 	b = podsocket.Bucket{URL: named.URL, Secret: s.cfg.Namespace + "/" + named.Secret, Variables: map[string]string{},
 		Identity: string(named.Identity), Namespaces: class.Spec.Namespaces}
+	if b.Withheld = errors.Is(err, secrets.ErrNotDelivered); b.Withheld {
+		return b, nil
+	}
 	for key, value := range data {
-		if strings.HasPrefix(key, "AWS_") || key == azureKey {
-			b.Variables[key] = strings.TrimSpace(string(value))
-		}
+		b.Variables[key] = strings.TrimSpace(string(value))
 	}
 	noKeys := b.Variables["AWS_ACCESS_KEY_ID"] == "" || b.Variables["AWS_SECRET_ACCESS_KEY"] == ""
-	noKeys = noKeys && b.Variables[azureKey] == ""
+	noKeys = noKeys && b.Variables[delivery.AzureKey] == ""
 	if err == nil && named.URL == v1alpha1.LocalBucketURL {
 		b.Address, err = s.localAddress(ctx, name, noKeys)
 	} else if err == nil && named.Identity != "" && data == nil {
@@ -117,12 +136,10 @@ func (s *Source) resolve(ctx context.Context, ref volume.BucketRef, class volume
 			name, b.Secret)
 	} else if err == nil && named.Identity == "" && noKeys {
 		err = podsocket.Refusef("class %s needs the Secret %s in namespace %s, with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "+
-			"or with %s for Azure", name, named.Secret, s.cfg.Namespace, azureKey)
+			"or with %s for Azure", name, named.Secret, s.cfg.Namespace, delivery.AzureKey)
 	}
 	return b, err
 }
-
-const azureKey = "AZURE_STORAGE_KEY"
 
 // localAddress returns the address of the local bucket's Service, which spares keepers the cluster's DNS.
 func (s *Source) localAddress(ctx context.Context, class string, noKeys bool) (_ string, err error) {

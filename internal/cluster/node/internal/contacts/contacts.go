@@ -54,6 +54,7 @@ type Book struct {
 	keeperSeen time.Time
 	blocked    string // see health.Contact
 	stranded   string // likewise
+	proofs     string // likewise
 }
 
 // Open returns a Book with the contacts that a previous plugin process saved.
@@ -87,7 +88,10 @@ func (b *Book) SetBlocked(all []health.Blocked) (changed bool) { return setList(
 // SetStranded is like SetBlocked, for the node's stranded volumes.
 func (b *Book) SetStranded(all []volume.Stranded) (changed bool) { return setList(b, &b.stranded, all) }
 
-func setList[T health.Blocked | volume.Stranded](b *Book, field *string, all []T) (changed bool) {
+// SetProofs is like SetBlocked, for the grants that the node must prove.
+func (b *Book) SetProofs(all []volume.GrantProof) (changed bool) { return setList(b, &b.proofs, all) }
+
+func setList[T health.Blocked | volume.Stranded | volume.GrantProof](b *Book, field *string, all []T) (changed bool) {
 	var text []byte
 	if len(all) > 0 {
 		text, _ = json.Marshal(all) // cannot fail for strings and numbers
@@ -166,7 +170,7 @@ func (b *Book) ofPeers() map[string]health.Contact {
 	peers := map[string]health.Contact{}
 	for _, node := range nodes {
 		if c, known := b.contacts[node]; known {
-			c.Blocked, c.Stranded = "", "" // they do not concern the node's replicas
+			c.Blocked, c.Stranded, c.Proofs = "", "", "" // they do not concern the node's replicas
 			peers[node] = c
 		}
 	}
@@ -191,7 +195,7 @@ func (b *Book) Save(context.Context) error {
 func (b *Book) Publish(ctx context.Context) error {
 	own := health.Contact{Node: b.cfg.Node, Authority: b.cfg.CA.Roots(), Plugin: b.cfg.Address, Pod: b.cfg.Pod}
 	b.mu.Lock()
-	own.Keeper, own.Blocked, own.Stranded = b.keeper, b.blocked, b.stranded
+	own.Keeper, own.Blocked, own.Stranded, own.Proofs = b.keeper, b.blocked, b.stranded, b.proofs
 	written := b.contacts[b.cfg.Node] == own
 	b.mu.Unlock()
 	if written {

@@ -5,22 +5,19 @@ package controllerapi
 
 import (
 	"context"
-	"crypto/hmac"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/mailbox"
-	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/podsocket"
@@ -32,8 +29,9 @@ import (
 type Config struct {
 	Address string // HOST:PORT
 	CA      *identity.CA
-	Read    kube.ReadFunc
-	Health  func() health.Node
+	// IsController reports whether a client certificate is the controller's.
+	IsController func(*x509.Certificate) bool
+	Health       func() health.Node
 	// Forward delivers a snapshot request, and waits for the response.
 	Forward func(context.Context, mailbox.Recipient, snapshotapi.Route) (podsocket.Response, error)
 	// RelayAccess returns the controller's credentials for a tenant's objects.
@@ -55,7 +53,7 @@ func Serve(ctx context.Context, cfg Config) error {
 	}
 	server := &http.Server{Addr: cfg.Address, Handler: Handler(cfg), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
 		ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
-		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: certificate}}
+		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: certificate, ClientAuth: tls.RequestClientCert}}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	var forwarded sync.WaitGroup
 	forwarded.Go(func() { serveOnLoopback(server, cfg.Logger) })
@@ -84,16 +82,15 @@ func serveOnLoopback(server *http.Server, log *slog.Logger) {
 	_ = server.ServeTLS(l, "", "") // always fails once the server is closed
 }
 
-// Handler returns the routes. All but the health report require the controller's token.
+// Handler returns the routes. All but the health report require the controller's certificate.
 func Handler(cfg Config) http.Handler {
-	token := &controllerToken{api: cfg.Read}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+health.Path, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(cfg.Health()) // fails only if the client has disconnected
 	})
-	mux.Handle(health.SidecarPath, guarded(token, cfg.forward))
-	mux.Handle(health.RelayPath, guarded(token, func(req *http.Request) (identity.Access, error) {
+	mux.Handle(health.SidecarPath, guarded(cfg, cfg.forward))
+	mux.Handle(health.RelayPath, guarded(cfg, func(req *http.Request) (identity.Access, error) {
 		return cfg.RelayAccess(req.FormValue("tenant"))
 	}))
 	return mux
@@ -111,10 +108,10 @@ func (cfg Config) forward(req *http.Request) (podsocket.Response, error) {
 }
 
 // guarded returns a handler that responds to the controller with the result of serve as JSON.
-func guarded[T any](token *controllerToken, serve func(*http.Request) (T, error)) http.HandlerFunc {
+func guarded[T any](cfg Config, serve func(*http.Request) (T, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		if !token.matches(req) {
-			http.Error(w, "invalid controller token", http.StatusForbidden)
+		if req.TLS == nil || len(req.TLS.PeerCertificates) == 0 || !cfg.IsController(req.TLS.PeerCertificates[0]) {
+			http.Error(w, "the request lacks the controller's client certificate", http.StatusForbidden)
 			return
 		}
 		result, err := serve(req)
@@ -124,28 +121,4 @@ func guarded[T any](token *controllerToken, serve func(*http.Request) (T, error)
 		}
 		_ = json.NewEncoder(w).Encode(result) // fails only if the client has disconnected
 	}
-}
-
-// controllerToken caches the controller's token. The token is reread hourly and after a mismatch,
-// but at most once a second, so that unauthorized clients cannot overload the API server.
-type controllerToken struct {
-	api kube.ReadFunc
-
-	mu    sync.Mutex
-	value []byte
-	read  time.Time
-}
-
-func (t *controllerToken) matches(req *http.Request) bool {
-	shown := []byte(strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer "))
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if age := time.Since(t.read); age > time.Hour || age > time.Second && !hmac.Equal(shown, t.value) {
-		data, err := t.api.Secret(context.WithoutCancel(req.Context()), v1alpha1.KeysNamespace, health.TokenSecret)
-		t.read = time.Now()
-		if err == nil {
-			t.value = data[health.TokenField]
-		}
-	}
-	return len(shown) > 0 && hmac.Equal(shown, t.value)
 }

@@ -1,4 +1,4 @@
-// Package mailbox holds the controller's snapshot requests until a sidecar or keeper responds. The
+// Package mailbox holds the requests for snapshots and metrics until a sidecar or keeper responds. The
 // requests are delivered as part of that process's view, because a NetworkPolicy or a service mesh may
 // block direct connections.
 package mailbox
@@ -25,6 +25,7 @@ type pending struct {
 	podsocket.Request
 	to       Recipient
 	response chan podsocket.Response
+	parts    []byte // the beginning of the body
 }
 
 // Mailbox holds the pending requests of a node. It is safe for concurrent use.
@@ -72,9 +73,22 @@ func (m *Mailbox) For(pod string, served []podsocket.Assigned) (all []podsocket.
 // Respond completes a request. The random request ID authenticates the response, because only the
 // addressed process knows it.
 func (m *Mailbox) Respond(response podsocket.Response) {
-	p, found := m.take(response.ID)
-	if found {
+	if response.More {
+		m.addPart(response)
+	} else if p, found := m.take(response.ID); found {
+		response.Body = append(p.parts, response.Body...)
 		p.response <- response
+	}
+}
+
+// maxBody limits a response. A longer one is truncated, which its reader notices.
+const maxBody = 4 << 20
+
+func (m *Mailbox) addPart(part podsocket.Response) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i := slices.IndexFunc(m.pending, func(p pending) bool { return p.ID == part.ID }); i >= 0 && len(m.pending[i].parts) < maxBody {
+		m.pending[i].parts = append(m.pending[i].parts, part.Body...)
 	}
 }
 

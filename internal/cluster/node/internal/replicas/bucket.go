@@ -3,7 +3,6 @@ package replicas
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/tiering/bucket/relay"
 	"github.com/remora-storage/remora/volume"
@@ -61,24 +59,13 @@ func (h *Handler) Respond(response podsocket.Response) { h.s.mailbox.Respond(res
 func (h *Handler) SourceKey(ctx context.Context, name string, source podsocket.Source) ([]byte, error) {
 	encrypted := source.NamespaceUID == ""
 	declared, err := h.checkSource(ctx, name, source.ID)
-	if err == nil && !declared {
-		err = h.checkInheritance(ctx, source, encrypted)
+	if err == nil && !declared && !encrypted {
+		err = h.checkInheritance(ctx, source)
 	}
 	if err != nil || !encrypted {
 		return nil, err
 	}
-	key, err := h.s.cfg.Key(ctx, v1alpha1.Volume{Namespace: h.self.Tenant, UID: source.ID, KeyID: source.KeyID}, false)
-	if !errors.Is(err, kube.ErrNotFound) {
-		return key, err
-	}
-	files, err := h.s.cfg.Read.Secret(ctx, h.s.cfg.Namespace, recoverykey.Secret)
-	if err != nil {
-		return nil, err
-	}
-	if key, err = recoverykey.UnwrapAny(files, h.self.Tenant, source.ID, source.Wrapped); err != nil {
-		return nil, podsocket.Refusef("%v", err)
-	}
-	return key, nil
+	return h.s.cfg.Secrets.SourceKey(ctx, h.self.Tenant, name, source)
 }
 
 // SourceVolume implements podsocket.BucketHandler.

@@ -2,23 +2,22 @@ package replicas
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/controllerapi"
-	"github.com/remora-storage/remora/internal/cluster/node/kube"
-	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume/health"
@@ -42,7 +41,7 @@ func TestCredentialsGoToTheKeeperAlone(t *testing.T) {
 	_, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(ctx, "backed")
 	require.ErrorContains(t, err, "needs the Secret credentials")
 	objects["credentials"] = corev1.Secret{Data: map[string][]byte{
-		"AWS_ACCESS_KEY_ID": []byte("a\n"), "AWS_SECRET_ACCESS_KEY": []byte("s"), "key": []byte("other")}}
+		"AWS_ACCESS_KEY_ID": []byte("a\n"), "AWS_SECRET_ACCESS_KEY": []byte("s")}}
 	b, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(ctx, "backed")
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "s"}, b.Variables)
@@ -62,47 +61,42 @@ func TestIdentityNeedsNoSecret(t *testing.T) {
 	require.Equal(t, podsocket.Bucket{URL: "gs://volumes", Identity: "gcp"}, b)
 }
 
-func TestASourceKeyIsForARestoreInItsTenant(t *testing.T) {
+func TestANodeWithoutAVolumeOfTheClassHasNoCredentials(t *testing.T) {
 	w := newWorld(t)
-	public, file, err := recoverykey.Generate()
+	var class v1alpha1.VolumeClass
+	class.Spec.Bucket = v1alpha1.BucketSpec{URL: "http://127.0.0.1/volumes", Secret: "withheld"}
+	w.has(map[string]any{"backed": class})
+	b, err := w.s.keeperHandler(podsocket.Keeper{}).Bucket(t.Context(), "backed")
 	require.NoError(t, err)
-	w.has(map[string]any{recoverykey.Secret: corev1.Secret{Data: map[string][]byte{"recovery.key": file}}})
-	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return nil, kube.ErrNotFound }
-	ask := func(tenant string) string {
-		wrapped, err := public.Wrap(tenant, "old", []byte("the key"))
-		require.NoError(t, err)
-		key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0",
-			podsocket.Source{ID: "old", Wrapped: [][]byte{wrapped}})
-		return fmt.Sprint(string(key), err)
-	}
-	require.Contains(t, ask("shop"), "is not being restored")
-	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
-	w.kept()
-	require.Equal(t, "the key<nil>", ask("shop"))
-	require.Contains(t, ask("bank"), "refused: this cluster does not have the encryption key")
+	require.True(t, b.Withheld)
+}
+
+func TestASourceKeyIsForARestore(t *testing.T) {
+	w := newWorld(t)
+	_, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0", podsocket.Source{ID: "old"})
+	require.ErrorContains(t, err, "is not being restored")
 }
 
 func TestOnlyControllerCanCallSidecars(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, objects := newWorld(t), map[string]any{}
+		w := newWorld(t)
 		w.pods = []Pod{owner}
-		w.has(objects)
 		mux := controllerapi.Handler(w.s.controllerAPI())
-		ask := func(path, token string) string {
+		ask := func(path string, client ...*x509.Certificate) string {
 			req, res := httptest.NewRequest(http.MethodPost, path+"?pod=db-0&path=/snapshots", nil), httptest.NewRecorder()
-			req.Header.Set("Authorization", "Bearer "+token)
+			req.TLS = &tls.ConnectionState{PeerCertificates: client}
 			mux.ServeHTTP(res, req)
 			return res.Body.String()
 		}
-		require.Contains(t, ask(health.SidecarPath, ""), "invalid controller token")
-		objects[health.TokenSecret] = corev1.Secret{Data: map[string][]byte{health.TokenField: []byte("right")}}
-		time.Sleep(2 * time.Second)
-		require.Contains(t, ask(health.RelayPath, "wrong"), "invalid controller token")
+		require.Contains(t, ask(health.SidecarPath), "lacks the controller's client certificate")
+		require.Contains(t, ask(health.RelayPath, &x509.Certificate{}), "lacks the controller's client certificate")
 
 		handler, answered := w.s.PodHandler(owner, nil), make(chan string)
 		view, err := handler.Watch(t.Context(), "")
 		require.NoError(t, err)
-		go func() { answered <- ask(health.SidecarPath, "right") }()
+		go func() {
+			answered <- ask(health.SidecarPath, &x509.Certificate{Subject: pkix.Name{CommonName: "controller"}})
+		}()
 		view, err = handler.Watch(t.Context(), view.Version)
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
@@ -116,7 +110,6 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 func TestASourceKeyIsOnlyForTheDeclaredSource(t *testing.T) {
 	w := newWorld(t)
 	w.has(nil)
-	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
 	request := func(pod Pod, id string) error {
 		_, err := w.s.PodHandler(pod, nil).SourceKey(t.Context(), "data-db-0", podsocket.Source{ID: id})
 		return err

@@ -17,6 +17,7 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/certificates"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/reports"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/cluster/node/ledger"
 	"github.com/remora-storage/remora/internal/identity"
@@ -101,7 +102,7 @@ func (h *Handler) read(ctx context.Context, name string) (r ledger.Record, by vo
 			podsocket.ErrRefused, name, r.Object.Status.OwnerPod, r.Object.Status.OwnerUID)
 	}
 	given := h.pod.Volumes[name]
-	return r, volume.Server{Node: h.s.cfg.Node, Disk: given.Disk, Owner: true, Size: given.Size}, nil
+	return r, volume.Server{Node: h.s.cfg.Node, Disk: given.Disk, Owner: true, Size: given.Size, Files: given.Files}, nil
 }
 
 // Get reads a Volume.
@@ -142,10 +143,14 @@ func (h *Handler) Key(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: Volume %s has no data replica on this node", podsocket.ErrRefused, name)
 	}
 	key, err := h.s.cfg.Key(ctx, r.Object.Volume(), by.MayChooseKey())
-	if errors.Is(err, kube.ErrNotFound) && !r.Gone && h.s.ensureKey(ctx, r) == nil {
-		key, err = h.s.cfg.Key(ctx, r.Object.Volume(), false)
+	if errors.Is(err, kube.ErrNotFound) && !r.Gone {
+		if restoring := h.s.ensureKey(ctx, r); restoring == nil {
+			key, err = h.s.cfg.Key(ctx, r.Object.Volume(), false)
+		} else if !errors.Is(restoring, kube.ErrNotFound) {
+			err = restoring
+		}
 	}
-	if errors.Is(err, volumekey.ErrService) && ctx.Err() == nil {
+	if (errors.Is(err, volumekey.ErrService) || errors.Is(err, secrets.ErrNotDelivered)) && ctx.Err() == nil {
 		e := kube.Event{Namespace: r.Object.Namespace, Pod: name, UID: string(r.Object.UID), Volume: true, Warning: true,
 			Reason: "KeyUnavailable", Message: fmt.Sprintf("node %s is waiting for the key of Volume %s: %v", h.s.cfg.Node, name, err)}
 		if h.pod != nil {
@@ -190,12 +195,12 @@ func (h *Handler) view(ctx context.Context) (view podsocket.View, err error) {
 	s := h.s
 	nodes := s.contacts.All()
 	s.mu.Lock()
-	kept := s.kept
+	kept, apiServers := s.kept, s.apiServers
 	s.mu.Unlock()
 	if h.self.Tenant == "" {
 		return podsocket.View{Tenants: slices.Sorted(maps.Keys(kept)), Disks: s.usableDisks()}, nil
 	}
-	view.Keepers = map[string]string{}
+	view.Keepers, view.APIServers = map[string]string{}, apiServers
 	for _, name := range slices.Sorted(slices.Values(h.names())) {
 		r, by, err := h.read(ctx, name)
 		if errors.Is(err, podsocket.ErrRefused) {

@@ -1,9 +1,7 @@
 package replicas
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -16,32 +14,20 @@ import (
 )
 
 func TestARecreatedNamespaceNeedsAGrant(t *testing.T) {
-	w, created := newWorld(t), time.Unix(1e9, 0)
-	w.namespace.UID, w.namespace.CreationTimestamp = "second", metav1.NewTime(created)
-	w.s.cfg.Key = func(context.Context, v1alpha1.Volume, bool) ([]byte, error) { return []byte("the key"), nil }
+	w := newWorld(t)
+	w.namespace.UID = "second"
 	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
 	w.kept()
-	objects := map[string]any{}
-	for id, age := range map[string]time.Duration{"earlier": time.Hour, "undeleted": time.Hour, "own": -time.Hour} {
-		objects[volume.KeySecret(id)] = corev1.Secret{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(created.Add(-age)),
-			Annotations: map[string]string{"remora.dev/volume": "shop/data"}}}
+	w.has(nil)
+	restore := func(from string) error {
+		key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0", podsocket.Source{ID: "plain", NamespaceUID: from})
+		require.Nil(t, key, "a source that is not encrypted gets no key")
+		return err
 	}
-	objects["data"] = v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{UID: "undeleted"}}
-	w.has(objects)
-	for _, granted := range []string{"false", "true"} {
-		w.namespace.Annotations = map[string]string{v1alpha1.AnnotationInheritSnapshots: granted}
-		for source, own := range map[*podsocket.Source]bool{{ID: "earlier"}: false, {ID: "undeleted"}: true, {ID: "own"}: true,
-			{ID: "plain", NamespaceUID: "first"}: false, {ID: "plain", NamespaceUID: "second"}: true,
-			{ID: "earlier", NamespaceUID: "second"}: false} {
-			key, err := w.s.PodHandler(owner, nil).SourceKey(t.Context(), "data-db-0", *source)
-			if !own && granted == "false" {
-				require.ErrorIs(t, err, podsocket.ErrRefused, source)
-				continue
-			}
-			require.NoError(t, err, source)
-			require.Equal(t, source.NamespaceUID == "", key != nil, source)
-		}
-	}
+	require.NoError(t, restore("second"))
+	require.ErrorIs(t, restore("first"), podsocket.ErrRefused)
+	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationInheritSnapshots: "true"}
+	require.NoError(t, restore("first"))
 }
 
 func TestARestoreLearnsWhichVolumeHasAName(t *testing.T) {

@@ -3,6 +3,7 @@ package replicas
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"time"
 
@@ -10,35 +11,44 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/cluster/node/ledger"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 )
 
 const (
 	prefetchEvery = 10 * time.Second
-	// keyCheckEvery is how often a node looks for a rotation of the key service's key, and for requests
-	// for the shares that it has as a key holder.
+	// keyCheckEvery is how often a node looks for a rotation of the key service's key.
 	keyCheckEvery = time.Minute
 )
 
-// Escrow lets the keys of volumes survive the loss of their Secrets. kube.Keys describes the methods.
-type Escrow interface {
-	EscrowVersion(context.Context) (volumekey.Version, error)
-	Escrow(ctx context.Context, v v1alpha1.Volume, node string) (volumekey.Escrow, error)
-	Recover(ctx context.Context, v v1alpha1.Volume, e volumekey.Escrow, offer bool) error
+// Secrets has what the controller delivers to the node. secrets.Inbox describes the methods.
+type Secrets interface {
+	Escrow
+	SourceKey(ctx context.Context, namespace, name string, source podsocket.Source) ([]byte, error)
+	Credentials(ctx context.Context, secret string) (map[string][]byte, error)
+	IsController(*x509.Certificate) bool
 }
 
-// prefetchKeys caches the keys of the node's replicas. A new plugin pod starts with an empty cache,
-// and a running sidecar needs its key again only when it restarts, which may be during an outage of
-// the API server or the key service.
+// Escrow lets the keys of volumes survive the loss of their Secrets.
+type Escrow interface {
+	EscrowVersion(context.Context) (volumekey.Version, error)
+	Escrow(context.Context, v1alpha1.Volume) (volumekey.Escrow, error)
+	Lost(v1alpha1.Volume) bool
+	Restore(ctx context.Context, v v1alpha1.Volume, key []byte, e volumekey.Escrow) (created bool, _ error)
+}
+
+// prefetchKeys caches the keys of the node's replicas, and restores those whose Secrets are lost. A new plugin
+// pod starts with an empty cache, and a running sidecar needs its key again only when it restarts, which may be
+// during an outage of the key service.
 func (s *Service) prefetchKeys(ctx context.Context) (first error) {
 	for _, r := range s.ledger.All() {
-		st := &r.Object.Status
-		if s.cfg.PrefetchKey == nil || st.KeyID == "" || st.Witness == s.cfg.Node || !s.wanted(r) || s.diskOf(r) == "" {
-			continue
-		}
-		err := s.cfg.PrefetchKey(ctx, r.Object.Volume())
-		if errors.Is(err, kube.ErrNotFound) && !r.Gone {
+		var err error
+		switch v := r.Object.Volume(); {
+		case v.KeyID == "":
+		case s.cfg.Secrets.Lost(v) && !r.Gone:
 			err = s.ensureKey(ctx, r)
+		case v.Witness != s.cfg.Node && s.wanted(r) && s.diskOf(r) != "" && s.cfg.CachedKey(v) == nil:
+			_, err = s.cfg.Key(ctx, v, false)
 		}
 		// One unreadable key must not keep the others out of the cache. A lost key is reported when
 		// its replica opens.
@@ -55,9 +65,8 @@ func (s *Service) escrowKeys() func(context.Context) error {
 	var latest volumekey.Version
 	var queried time.Time
 	return func(ctx context.Context) (first error) {
-		due := time.Since(queried) >= keyCheckEvery
-		if due {
-			version, err := s.cfg.Escrow.EscrowVersion(ctx)
+		if time.Since(queried) >= keyCheckEvery {
+			version, err := s.cfg.Secrets.EscrowVersion(ctx)
 			if err != nil {
 				return err
 			}
@@ -70,9 +79,6 @@ func (s *Service) escrowKeys() func(context.Context) error {
 			case !volume.HasMember(&v, s.cfg.Node) && volume.KeyHolder(r.Object) != s.cfg.Node:
 			case !r.Escrow.Current(v.KeyID, latest):
 				err = s.escrowKey(ctx, r.Object)
-			case due && !r.Gone && volume.KeyHolder(r.Object) == s.cfg.Node && r.Escrow.Share != "":
-				// The holder never needs the key, so it must look for the offer of the replica's node.
-				err = s.cfg.Escrow.Recover(ctx, v, r.Escrow, false)
 			}
 			if !errors.Is(err, kube.ErrNotFound) {
 				first = cmp.Or(first, err)
@@ -83,7 +89,7 @@ func (s *Service) escrowKeys() func(context.Context) error {
 }
 
 func (s *Service) escrowKey(ctx context.Context, o *v1alpha1.VolumeObject) error {
-	escrow, err := s.cfg.Escrow.Escrow(ctx, o.Volume(), s.cfg.Node)
+	escrow, err := s.cfg.Secrets.Escrow(ctx, o.Volume())
 	if err != nil {
 		return err
 	}
@@ -99,14 +105,10 @@ func (s *Service) escrowKey(ctx context.Context, o *v1alpha1.VolumeObject) error
 // cache, or else from its Escrow. It returns kube.ErrNotFound while that is impossible.
 func (s *Service) ensureKey(ctx context.Context, r ledger.Record) error {
 	v := r.Object.Volume()
-	err := s.cfg.EnsureKey(ctx, v)
-	if !errors.Is(err, kube.ErrNotFound) || r.Escrow.KeyID != v.KeyID {
-		return err
-	}
-	// A key holder can outlast a deleted volume, so it only responds to the offer of a member.
-	if err = s.cfg.Escrow.Recover(ctx, v, r.Escrow, volume.KeyHolder(r.Object) != s.cfg.Node); err == nil {
-		s.volumeEvent(r.Object, true, "KeyRecovered", "the Secret with the volume's key was missing, and node %s "+
-			"recreated it from what the nodes keep on their disks", s.cfg.Node)
+	created, err := s.cfg.Secrets.Restore(ctx, v, s.cfg.CachedKey(v), r.Escrow)
+	if created {
+		s.volumeEvent(r.Object, true, "KeyRecovered", "the Secret with the volume's key was missing, and was "+
+			"recreated from what node %s and its peers have of the key", s.cfg.Node)
 	}
 	return err
 }

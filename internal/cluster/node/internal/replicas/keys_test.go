@@ -20,9 +20,9 @@ func TestAnUnreadableKeyDoesNotStopThePrefetch(t *testing.T) {
 	}
 	unreadable := errors.New("invalid ciphertext")
 	var requested []string
-	w.s.cfg.PrefetchKey = func(_ context.Context, v v1alpha1.Volume) error {
+	w.s.cfg.Key = func(_ context.Context, v v1alpha1.Volume, _ bool) ([]byte, error) {
 		requested = append(requested, v.Name)
-		return unreadable
+		return nil, unreadable
 	}
 	require.ErrorIs(t, w.s.prefetchKeys(t.Context()), unreadable)
 	require.Subset(t, requested, []string{"data-db-1", "data-db-2"})

@@ -39,6 +39,8 @@ type world struct {
 	tombstones []corev1.ConfigMap
 	namespace  corev1.Namespace
 	read       kube.ReadFunc
+	keys       keyStore
+	proposed   bool // the node has proposed a Volume
 }
 
 func (w *world) Admitted() []Pod                            { return w.pods }
@@ -69,8 +71,10 @@ var here = volumetest.Replica("n1")
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, disks: map[string][]string{"disk-0": {here}}}
 	w.Object, w.namespace.UID = volumetest.Ready("db-0", "n1", "n2", "n3"), "shop"
+	w.Object.Status.Grants.Nodes, w.keys.w = volume.Named(w.Object), w
 	var err error
-	w.s, err = Open(Config{Node: "n1", Namespace: "remora-system", Root: t.TempDir(), CacheDir: t.TempDir(),
+	w.s, err = Open(Config{Secrets: &w.keys, CachedKey: func(v1alpha1.Volume) []byte { return nil },
+		Node: "n1", Namespace: "remora-system", Root: t.TempDir(), CacheDir: t.TempDir(),
 		Read: func(ctx context.Context, path string, into any) (bool, error) { return w.read(ctx, path, into) },
 		API:  w, Pods: w, Disks: w, Event: func(kube.Event) {},
 		DataDisks: datadisk.New(datadisk.Config{Measure: func(string) (datadisk.Space, error) { return datadisk.Space{}, nil }}),
@@ -85,6 +89,10 @@ func newWorld(t *testing.T) *world {
 func (w *world) kept() (disks []string) {
 	require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
 	require.NoError(w.t, w.s.sweep(w.t.Context()))
+	if w.Object != nil && w.Object.Status.ProposedBy == "n1" { // the controller accepts it
+		w.Object.Status.ProposedBy, w.proposed = "", true
+		require.NoError(w.t, w.s.ledger.Refresh(w.t.Context(), "shop", "data-db-0"))
+	}
 	w.s.assign()
 	view, err := w.s.keeperHandler(podsocket.Keeper{Tenant: "shop"}).Watch(w.t.Context(), "")
 	require.NoError(w.t, err)
@@ -237,7 +245,7 @@ func TestMissingKeyBlocksEmptyReplacement(t *testing.T) {
 	w.Object.Status.NamespaceUID = "" // older versions did not set this field
 	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })
 	w.kept()
-	w.Object, w.s.cfg.EnsureKey = nil, func(context.Context, v1alpha1.Volume) error { return kube.ErrNotFound }
+	w.Object, w.keys.lost = nil, true
 	err := w.s.Revive(t.Context(), "shop", "data-db-0")
 	require.ErrorContains(t, err, "restore the Secret volume-uid-db-0")
 	require.NotErrorIs(t, err, kube.ErrNotFound)

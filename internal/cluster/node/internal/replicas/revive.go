@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,8 +109,8 @@ func (s *Service) publishStranded(records []ledger.Record, problems map[string]e
 }
 
 // revive recreates a Volume object from its record. This is automatic in the volume's original
-// namespace, and in that of the local bucket, which has no other tenant. In any other recreated namespace
-// of the same name, an administrator must request it with an annotation.
+// namespace if the record has the node's grant, and in that of the local bucket, which has no other tenant.
+// Otherwise an administrator must request it with an annotation. The controller checks the same.
 func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	o := volume.Revived(r.Object)
 	namespace, err := s.cfg.API.Namespace(ctx, o.Namespace)
@@ -120,8 +121,9 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	}
 	same := string(namespace.UID) == o.Status.NamespaceUID ||
 		o.Status.NamespaceUID == "" && !r.Object.CreationTimestamp.Before(&namespace.CreationTimestamp)
-	automatic := !r.Deleted && (same || o.Namespace == v1alpha1.LocalBucketName && !r.Retired)
-	requested := volume.Lists(namespace, v1alpha1.AnnotationAdopt, o.ID()) || volume.Lists(namespace, v1alpha1.AnnotationAdopt, o.Name)
+	provable := slices.Contains(o.Status.Grants.Nodes, s.cfg.Node) || volume.KeyHolder(o) == s.cfg.Node
+	automatic := !r.Deleted && (same && provable || o.Namespace == v1alpha1.LocalBucketName && !r.Retired)
+	requested := volume.AdoptionRequested(namespace, o)
 	if !automatic && !requested || volume.Lists(namespace, v1alpha1.AnnotationAbandon, o.ID()) || namespace.DeletionTimestamp != nil {
 		return nil
 	}
@@ -144,7 +146,7 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 	case !same:
 		o = volume.Adopted(r.Object)
 	}
-	o.Status.NamespaceUID = string(namespace.UID)
+	o.Status.NamespaceUID, o.Status.ProposedBy = string(namespace.UID), s.cfg.Node
 	if made, err := s.cfg.API.CreateVolume(ctx, o); err == nil {
 		s.volumeEvent(made, true, "VolumeAdopted",
 			"the Volume object was missing, and node %s recreated it from its local record", s.cfg.Node)
@@ -152,4 +154,19 @@ func (s *Service) revive(ctx context.Context, r ledger.Record) error {
 		return err
 	}
 	return s.ledger.Refresh(ctx, o.Namespace, o.Name)
+}
+
+// proveGrants publishes the node's grants for the Volumes that etcd has rolled back to a time before them,
+// and repairs those once the controller has renewed the grants.
+func (s *Service) proveGrants(ctx context.Context) (first error) {
+	var proofs []volume.GrantProof
+	for _, r := range s.ledger.Unrepaired() {
+		if err := s.ledger.Refresh(ctx, r.Object.Namespace, r.Object.Name); err != nil {
+			proofs, first = append(proofs, volume.ProofOf(r.Object)), cmp.Or(first, err)
+		}
+	}
+	if s.contacts.SetProofs(proofs) {
+		wake(s.republish)
+	}
+	return first
 }

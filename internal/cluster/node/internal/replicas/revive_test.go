@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/hex"
 	"testing"
 
@@ -10,47 +11,58 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey"
+	"github.com/remora-storage/remora/internal/cluster/node/internal/secrets"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
 
-// keyStore is an Escrow for one key.
+// keyStore implements Secrets for one key. It delivers the Secrets that the world has.
 type keyStore struct {
+	w           *world
 	lost        bool
 	peerOffered bool
 	offered     string // the share that this node has offered
 }
 
 func (*keyStore) EscrowVersion(context.Context) (volumekey.Version, error) { return "", nil }
+func (*keyStore) IsController(c *x509.Certificate) bool                    { return c.Subject.CommonName == "controller" }
+func (k *keyStore) Lost(v1alpha1.Volume) bool                              { return k.lost }
 
-func (*keyStore) Escrow(_ context.Context, v v1alpha1.Volume, node string) (volumekey.Escrow, error) {
-	return volumekey.Escrow{KeyID: v.KeyID, Share: hex.EncodeToString(volumekey.Split(make([]byte, 32), node))}, nil
+func (*keyStore) Escrow(_ context.Context, v v1alpha1.Volume) (volumekey.Escrow, error) {
+	return volumekey.Escrow{KeyID: v.KeyID, Share: hex.EncodeToString(volumekey.Split(make([]byte, 32), "n1"))}, nil
 }
 
-func (k *keyStore) Recover(ctx context.Context, v v1alpha1.Volume, e volumekey.Escrow, offer bool) error {
-	if k.lost = k.lost && !k.peerOffered; k.lost && offer {
+func (k *keyStore) Restore(_ context.Context, _ v1alpha1.Volume, _ []byte, e volumekey.Escrow) (bool, error) {
+	if k.lost = k.lost && !k.peerOffered; k.lost {
 		k.offered = e.Share
+		return false, kube.ErrNotFound
 	}
-	return k.ensure(ctx, v)
+	return false, nil
 }
 
-func (k *keyStore) ensure(context.Context, v1alpha1.Volume) error {
-	if k.lost {
-		return kube.ErrNotFound
+func (*keyStore) SourceKey(context.Context, string, string, podsocket.Source) ([]byte, error) {
+	return []byte("the key"), nil
+}
+
+func (k *keyStore) Credentials(ctx context.Context, name string) (map[string][]byte, error) {
+	var secret corev1.Secret
+	_, err := k.w.read(ctx, name, &secret)
+	if name == "withheld" {
+		return nil, secrets.ErrNotDelivered
 	}
-	return nil
+	return secret.Data, err
 }
 
 // encrypt gives the volume a key, and lets the node keep its share.
 func (w *world) encrypt() *keyStore {
-	keys := &keyStore{}
-	w.namespace.Name, w.s.cfg.Escrow, w.s.cfg.EnsureKey = "shop", keys, keys.ensure
+	w.namespace.Name = "shop"
 	w.Change(func(v *v1alpha1.Volume) { v.KeyID = "k" })
 	w.kept()
 	require.NoError(w.t, w.s.escrowKeys()(w.t.Context()))
-	return keys
+	return &w.keys
 }
 
 func TestAVolumeSurvivesTheLossOfEtcd(t *testing.T) {
@@ -73,6 +85,7 @@ func TestAVolumeSurvivesTheLossOfEtcd(t *testing.T) {
 
 	keys.peerOffered = true
 	require.Equal(t, []string{"disk-0"}, w.kept())
+	require.True(t, w.proposed)
 	require.Equal(t, id, w.Object.ID())
 	require.NotContains(t, w.Object.Labels, pvc.LabelUID)
 	require.Contains(t, w.Object.Annotations, volume.AnnotationAwaitsClaim)
@@ -92,7 +105,7 @@ func TestAnAbandonedVolumeFreesItsNameAndKeepsItsData(t *testing.T) {
 	require.NotEmpty(t, w.disks)
 }
 
-func TestAKeyHolderOnlyResponds(t *testing.T) {
+func TestAKeyHolderOnlyOffersItsShare(t *testing.T) {
 	w := newWorld(t)
 	w.Object = volumetest.Ready("db-0", "n2")
 	w.Object.UID, w.Object.Status.ID = "single", "single"
@@ -103,8 +116,7 @@ func TestAKeyHolderOnlyResponds(t *testing.T) {
 
 	w.Object, keys.lost = nil, true
 	w.namespace.Annotations = map[string]string{v1alpha1.AnnotationAbandon: "uid-db-0"} // the volume of newWorld
-	w.kept()
-	require.Empty(t, keys.offered)
+	_ = w.s.sweep(t.Context())                                                          // fails while the key is lost
 	keys.peerOffered = true
 	w.kept()
 	require.False(t, keys.lost)

@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -35,23 +36,7 @@ func (s *Service) Run(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	repeat := func(what string, woken chan struct{}, every time.Duration, step func(context.Context) error) {
 		all.Go(func() error {
-			// Jitter keeps the nodes from returning to the API server all at once.
-			retry := backoff.Exponential{First: every, Max: max(every, longestRetry), Jitter: true}
-			for lastErr := ""; ctx.Err() == nil; {
-				err := step(ctx)
-				if err == nil {
-					lastErr = ""
-					retry.Reset()
-				} else if ctx.Err() == nil && err.Error() != lastErr {
-					lastErr = err.Error()
-					s.cfg.Logger.Warn("background task failed, retrying; running volumes are not affected", "what", what, "err", err)
-				}
-				select {
-				case <-ctx.Done():
-				case <-woken:
-				case <-time.After(retry.Next()):
-				}
-			}
+			Repeat(ctx, s.cfg.Logger, what, woken, every, step)
 			return nil
 		})
 	}
@@ -68,9 +53,9 @@ func (s *Service) Run(ctx context.Context) error {
 	repeat("assign disk directories", s.reassign, PodGrace/2, func(context.Context) error { s.assign(); return nil })
 	repeat("save the addresses of peers", s.resave, sweepEvery, s.contacts.Save)
 	repeat("cache volume keys", nil, prefetchEvery, s.prefetchKeys)
-	if s.cfg.Escrow != nil {
-		repeat("keep shares of volume keys", nil, prefetchEvery, s.escrowKeys())
-	}
+	repeat("keep shares of volume keys", nil, prefetchEvery, s.escrowKeys())
+	repeat("repair Volumes that were rolled back", nil, time.Second, s.proveGrants)
+	repeat("read the addresses of the API server", nil, longestRetry, s.readAPIServers)
 	repeat("collect garbage", s.resweep, sweepEvery, s.sweep)
 	all.Go(func() error { s.cfg.DataDisks.Run(ctx); return nil })
 	for _, d := range s.cfg.DataDisks.All() {
@@ -83,8 +68,29 @@ func (s *Service) Run(ctx context.Context) error {
 	return all.Wait()
 }
 
+// Repeat runs a step at an interval, and whenever it is woken, until ctx is canceled.
+func Repeat(ctx context.Context, log *slog.Logger, what string, woken <-chan struct{}, every time.Duration, step func(context.Context) error) {
+	// Jitter keeps the nodes from returning to the API server all at once.
+	retry := backoff.Exponential{First: every, Max: max(every, longestRetry), Jitter: true}
+	for lastErr := ""; ctx.Err() == nil; {
+		err := step(ctx)
+		if err == nil {
+			lastErr = ""
+			retry.Reset()
+		} else if ctx.Err() == nil && err.Error() != lastErr {
+			lastErr = err.Error()
+			log.Warn("background task failed, retrying; running volumes are not affected", "what", what, "err", err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-woken:
+		case <-time.After(retry.Next()):
+		}
+	}
+}
+
 func (s *Service) controllerAPI() controllerapi.Config {
-	return controllerapi.Config{Address: s.cfg.Address, CA: s.ca, Read: s.cfg.Read, Health: s.Health, Forward: s.forward,
+	return controllerapi.Config{Address: s.cfg.Address, CA: s.ca, IsController: s.cfg.Secrets.IsController, Health: s.Health, Forward: s.forward,
 		RelayAccess: s.controllerRelayAccess, Trace: s.cfg.Trace, Logger: s.cfg.Logger}
 }
 

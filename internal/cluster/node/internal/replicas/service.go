@@ -70,6 +70,8 @@ type Pod struct {
 	Sources map[string]string
 	// Shared lists the pod's Volumes that are shared across nodes. They are not in Volumes either.
 	Shared []string
+	// HasSidecar is false if all of the pod's volumes have the engine local.
+	HasSidecar bool
 }
 
 // PodVolume is the disk directory and size that a pod was granted for a volume.
@@ -79,6 +81,8 @@ type PodVolume struct {
 
 	Disk string
 	Size int64
+	// Files is that of volume.Server.
+	Files bool
 	// Guest means that another pod owns the volume, and this pod only shares its mount.
 	Guest bool
 	// StartsEmpty means that the pod names no snapshot to restore the volume from.
@@ -127,13 +131,9 @@ type Config struct {
 	Read      kube.ReadFunc
 	// Key returns a volume's key. If owner is true and the volume is new, Key generates one.
 	Key func(ctx context.Context, v v1alpha1.Volume, owner bool) ([]byte, error)
-	// EnsureKey makes sure that the API server has the volume's key, restoring it from the node's
-	// cache if needed. It returns kube.ErrNotFound if the key is lost.
-	EnsureKey func(context.Context, v1alpha1.Volume) error
-	// PrefetchKey, if not nil, puts a volume's key into the node's cache.
-	PrefetchKey func(context.Context, v1alpha1.Volume) error
-	// Escrow may be nil, which keeps nothing of a key on the disk.
-	Escrow    Escrow
+	// CachedKey returns a volume's key if the node has it in memory, and otherwise nil.
+	CachedKey func(v1alpha1.Volume) []byte
+	Secrets   Secrets
 	KeepFree  func() int64 // bytes that volumes must leave free in the data directory
 	DataDisks *datadisk.Set
 	Budgets   budget.Defaults
@@ -148,9 +148,9 @@ type Config struct {
 	Logger         *slog.Logger
 }
 
-// stateDir holds the Service's files below Config.Root. It is not a valid namespace name, so it
+// StateDir holds the node's own files below Config.Root. It is not a valid namespace name, so it
 // cannot collide with a tenant's directory.
-const stateDir = ".node"
+const StateDir = ".node"
 
 // Service manages the replicated volumes of one node. It is safe for concurrent use.
 type Service struct {
@@ -167,6 +167,8 @@ type Service struct {
 	// grown holds the volume bytes for which the quota of a pod's directory was raised. Only assign
 	// uses it.
 	grown map[Dir]int64
+	// apiServersRead is used only by readAPIServers.
+	apiServersRead time.Time
 
 	mu       sync.Mutex
 	changed  chan struct{}        // closed and replaced whenever a view may have changed
@@ -177,7 +179,8 @@ type Service struct {
 	reserved map[Dir]time.Time    // when a pod last used or reserved the directory
 	// prepared holds the volume bytes for which each directory was handed to the keeper. Only assign
 	// replaces it.
-	prepared map[Dir]int64
+	prepared   map[Dir]int64
+	apiServers []string // replaced, never modified
 }
 
 // Open creates a Service, and loads the state that a previous plugin process saved.
@@ -188,8 +191,7 @@ func Open(cfg Config) (*Service, error) {
 		reserved: map[Dir]time.Time{}, keepers: map[string]*Handler{}, reports: &reports.Store{}}
 	var err error
 	s.ledger, err = ledger.Open(ledger.Config{
-		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign,
-		EnsureKey: cfg.EnsureKey, Logger: cfg.Logger})
+		Node: cfg.Node, Dir: s.path("volumes"), API: cfg.API, Changed: s.Reassign, Logger: cfg.Logger})
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +204,8 @@ func Open(cfg Config) (*Service, error) {
 	s.shares = fairshare.New(fairshare.Config{BackgroundRate: cfg.BackgroundRate, SyncTarget: cfg.SyncTarget,
 		MinShare: cfg.MinShare, Reports: s.reports, Saturated: cfg.Saturated, Changed: s.notify})
 	s.mailbox = mailbox.New(s.notify)
-	s.buckets = classbucket.New(classbucket.Config{Namespace: cfg.Namespace, CacheDir: cfg.CacheDir, Read: cfg.Read, Logger: cfg.Logger})
+	s.buckets = classbucket.New(classbucket.Config{Namespace: cfg.Namespace, CacheDir: cfg.CacheDir, Read: cfg.Read,
+		Credentials: cfg.Secrets.Credentials, Logger: cfg.Logger})
 	return s, nil
 }
 
@@ -220,7 +223,7 @@ func (s *Service) contactsChanged() {
 }
 
 func (s *Service) path(names ...string) string {
-	return filepath.Join(append([]string{s.cfg.Root, stateDir}, names...)...)
+	return filepath.Join(append([]string{s.cfg.Root, StateDir}, names...)...)
 }
 
 // Ledger returns the node's records of its Volumes.

@@ -1,4 +1,4 @@
-package admin
+package diagnosis
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 func TestTheLocalBucketIsGrownWithHelm(t *testing.T) {
 	o := &v1alpha1.VolumeObject{}
 	o.Namespace, o.Spec.Claim, o.Spec.Size = "shop", v1alpha1.LocalBucketName, 200<<20
-	require.Contains(t, growSizeCommand(o, ""), "patch pvc")
+	require.Contains(t, growSizeCommand(o), "patch pvc")
 	o.Namespace = v1alpha1.LocalBucketName
-	require.Regexp(t, `^helm upgrade .* --set localBucket.size=400Mi$`, growSizeCommand(o, ""))
+	require.Regexp(t, `^helm upgrade .* --set localBucket.size=400Mi$`, growSizeCommand(o))
 }

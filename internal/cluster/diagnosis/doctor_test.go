@@ -1,4 +1,4 @@
-package admin
+package diagnosis
 
 import (
 	"testing"
@@ -9,8 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
@@ -32,24 +33,24 @@ func TestExamine(t *testing.T) {
 		}
 	}
 	for want, change := range map[string]func(*rules.State){
-		"on one node only":        func(s *rules.State) { s.Contacts = append(s.Contacts, &corev1.ConfigMap{}) },
-		"has all its replicas":    func(*rules.State) {},
-		"new volumes wait":        func(s *rules.State) { s.OwnPods = nil },
-		"has no keeper":           func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
-		"delete pod plugin-1":     func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
-		"delete pod db-0":         func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
-		"disk is read-only":       func(s *rules.State) { s.Nodes["n1"].Report.Disk = health.DiskReadOnly },
-		"bring it back":           func(s *rules.State) { down(s, "n1"); s.Volumes = nil },
-		`"size":2147483648`:       fails(v1alpha1.ConditionFreeSpace, rules.ReasonAlmostFull),
-		`"reclaim":"Retain"`:      fails(v1alpha1.ConditionOrphaned, "WorkloadGone"),
-		"remora-keeper --prefix":  fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
-		"add nodes":               fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
-		`{"spec":{"replicas":3}}`: pool("cloud.google.com/gke-nodepool", "a", 1),
-		"spot nodes":              pool("karpenter.sh/capacity-type", "spot", 3),
+		"on one node only":                  func(s *rules.State) { s.Contacts = append(s.Contacts, &corev1.ConfigMap{}) },
+		"has all its replicas":              func(*rules.State) {},
+		"new volumes wait":                  func(s *rules.State) { s.OwnPods = nil },
+		"has no keeper":                     func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
+		"delete pod plugin-1":               func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
+		"delete pod db-0":                   func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
+		"disk is read-only":                 func(s *rules.State) { s.Nodes["n1"].Report.Disk = health.DiskReadOnly },
+		"bring it back":                     func(s *rules.State) { diagnosistest.Down(s, "n1"); s.Volumes = nil },
+		"remora grow -n shop data-db-0 2Gi": fails(v1alpha1.ConditionFreeSpace, rules.ReasonAlmostFull),
+		`"reclaim":"Retain"`:                fails(v1alpha1.ConditionOrphaned, "WorkloadGone"),
+		"remora-keeper --prefix":            fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
+		"add nodes":                         fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
+		`{"spec":{"replicas":3}}`:           pool("cloud.google.com/gke-nodepool", "a", 1),
+		"spot nodes":                        pool("karpenter.sh/capacity-type", "spot", 3),
 	} {
 		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
 		s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{volumetest.Ready("db-0", "n1", "n2", "n3")},
-			Nodes: healthy().Nodes,
+			Nodes: diagnosistest.Healthy().Nodes,
 			Contacts: []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName("n1")},
 				Data: health.Contact{Authority: ca.Roots(), Pod: "plugin-1"}.Data()}},
 			OwnPods: []*corev1.Pod{{Status: ready,
@@ -57,7 +58,7 @@ func TestExamine(t *testing.T) {
 			Pods: []*corev1.Pod{{Status: ready, ObjectMeta: metav1.ObjectMeta{Name: "db-0",
 				OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}}}
 		change(s)
-		found := examine(s, []corev1.Event{{InvolvedObject: corev1.ObjectReference{UID: "db-0"}}},
+		found := Cluster(s, []corev1.Event{{InvolvedObject: corev1.ObjectReference{UID: "db-0"}}},
 			func(*corev1.Pod, string) string { return "newer" })
 		require.Len(t, found, 1, want)
 		require.Contains(t, found[0].Text+found[0].Fix, want)
@@ -66,7 +67,7 @@ func TestExamine(t *testing.T) {
 
 func TestExamineColdData(t *testing.T) {
 	const url = "https://s3.example/cold"
-	for classURL, want := range map[string]doctor.Level{url: doctor.Fine, url + "/other": doctor.Stops, "": doctor.Stops} {
+	for classURL, want := range map[string]finding.Level{url: finding.Fine, url + "/other": finding.Stops, "": finding.Stops} {
 		cold, hot := volumetest.Ready("db-0", "n1"), volumetest.Ready("db-1", "n1")
 		cold.Status.Cold = v1alpha1.ColdStatus{Class: "archive", Bucket: url}
 		var class v1alpha1.VolumeClassSpec
@@ -81,7 +82,7 @@ func TestExamineColdData(t *testing.T) {
 }
 
 func TestExamineDiskTags(t *testing.T) {
-	e := &examination{State: healthy()}
+	e := &examination{State: diagnosistest.Healthy()}
 	e.Nodes["n1"].Report.Disks = []health.Disk{{ID: "a", Tags: []string{"nvme"}}}
 	e.Classes = map[string]v1alpha1.VolumeClassSpec{
 		"any":     {},

@@ -1,4 +1,4 @@
-package admin
+package diagnosis
 
 import (
 	"cmp"
@@ -27,10 +27,10 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// readWaiting lists the objects that package waiting needs beyond a State. from must have read that
-// State. The number of requests depends only on the number of pages.
-func readWaiting(ctx context.Context, from *pager, s *rules.State) (*waiting.Objects, error) {
-	o := &waiting.Objects{State: &claims.State{State: s, OwnNamespace: from.system}, Unready: from.unready}
+// ReadWaiting lists the objects that package waiting needs beyond a State, and links that State. system is
+// Remora's namespace, and unready is waiting.Objects.Unready.
+func ReadWaiting(ctx context.Context, from client.Reader, s *rules.State, system string, unready []*corev1.Pod) (*waiting.Objects, error) {
+	o := &waiting.Objects{State: &claims.State{State: s, OwnNamespace: system}, Unready: unready}
 	for _, read := range []func(context.Context, client.Reader, *waiting.Objects) error{
 		readClaims, readStorageClasses, readVolumeClasses, readSnapshots, readWarnings, readReconnections,
 		readMissingPods,
@@ -40,7 +40,7 @@ func readWaiting(ctx context.Context, from *pager, s *rules.State) (*waiting.Obj
 		}
 	}
 	if len(o.Unready) > 0 {
-		o.CSINodes, o.Keys = readCSINodes(ctx, from), readKeyNames(ctx, from, from.system)
+		o.CSINodes, o.Keys = readCSINodes(ctx, from), readKeyNames(ctx, from, system)
 	}
 	o.Link()
 	return o, nil
@@ -53,10 +53,10 @@ func readClaims(ctx context.Context, from client.Reader, o *waiting.Objects) err
 		namespaces corev1.NamespaceList
 	)
 	err := errors.Join(from.List(ctx, &all), from.List(ctx, &pvs), from.List(ctx, &namespaces))
-	o.Claims = pointers(all.Items)
-	o.PVs = slices.DeleteFunc(pointers(pvs.Items), func(pv *corev1.PersistentVolume) bool { return !pvc.Ours(pv) })
+	o.Claims = Pointers(all.Items)
+	o.PVs = slices.DeleteFunc(Pointers(pvs.Items), func(pv *corev1.PersistentVolume) bool { return !pvc.Ours(pv) })
 	o.Namespaces = map[string]*corev1.Namespace{}
-	for _, namespace := range pointers(namespaces.Items) {
+	for _, namespace := range Pointers(namespaces.Items) {
 		o.Namespaces[namespace.Name] = namespace
 	}
 	return err
@@ -67,7 +67,7 @@ func readStorageClasses(ctx context.Context, from client.Reader, o *waiting.Obje
 	var attributes storagev1.VolumeAttributesClassList
 	err := errors.Join(from.List(ctx, &classes), from.List(ctx, &attributes))
 	o.OtherStorageClasses = map[string]bool{}
-	for _, class := range pointers(classes.Items) {
+	for _, class := range Pointers(classes.Items) {
 		if class.Provisioner == pvc.Driver {
 			o.StorageClasses = append(o.StorageClasses, class)
 		} else {
@@ -75,7 +75,7 @@ func readStorageClasses(ctx context.Context, from client.Reader, o *waiting.Obje
 		}
 	}
 	o.AttributesClasses = map[string]*storagev1.VolumeAttributesClass{}
-	for _, class := range pointers(attributes.Items) {
+	for _, class := range Pointers(attributes.Items) {
 		o.AttributesClasses[class.Name] = class
 	}
 	return err
@@ -90,7 +90,7 @@ func readVolumeClasses(ctx context.Context, from client.Reader, o *waiting.Objec
 	}
 	o.VolumeClasses, o.InvalidClasses = spec.BuiltIn(), map[string]error{}
 	hasDefault := false
-	for _, item := range pointers(list.Items) {
+	for _, item := range Pointers(list.Items) {
 		name := item.GetName()
 		data, err := item.MarshalJSON()
 		if err != nil {
@@ -114,14 +114,14 @@ func readSnapshots(ctx context.Context, from client.Reader, o *waiting.Objects) 
 	var tombstones corev1.ConfigMapList
 	err := errors.Join(from.List(ctx, &snapshots), from.List(ctx, &contents),
 		from.List(ctx, &tombstones, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelTombstone}))
-	o.Snapshots, o.Contents, o.Tombstones = pointers(snapshots.Items), pointers(contents.Items), pointers(tombstones.Items)
+	o.Snapshots, o.Contents, o.Tombstones = Pointers(snapshots.Items), Pointers(contents.Items), Pointers(tombstones.Items)
 	return err
 }
 
 func readWarnings(ctx context.Context, from client.Reader, o *waiting.Objects) error {
 	var events corev1.EventList
 	err := from.List(ctx, &events, client.MatchingFields{"type": corev1.EventTypeWarning})
-	o.Warnings = pointers(events.Items)
+	o.Warnings = Pointers(events.Items)
 	return err
 }
 
@@ -133,7 +133,7 @@ func readReconnections(ctx context.Context, from client.Reader, o *waiting.Objec
 	var events corev1.EventList
 	err := from.List(ctx, &events, client.InNamespace(o.OwnNamespace),
 		client.MatchingFields{"reason": rules.ReasonReconnected})
-	o.Reconnections = pointers(events.Items)
+	o.Reconnections = Pointers(events.Items)
 	return err
 }
 
@@ -178,7 +178,7 @@ func readCSINodes(ctx context.Context, from client.Reader) map[string]*storagev1
 		return nil
 	}
 	all := map[string]*storagev1.CSINode{}
-	for _, node := range pointers(list.Items) {
+	for _, node := range Pointers(list.Items) {
 		all[node.Name] = node
 	}
 	return all
@@ -198,4 +198,13 @@ func readKeyNames(ctx context.Context, from client.Reader, system string) map[st
 		}
 	}
 	return names
+}
+
+// Pointers returns a pointer to each item of a list.
+func Pointers[T any](items []T) []*T {
+	all := make([]*T, len(items))
+	for i := range items {
+		all[i] = &items[i]
+	}
+	return all
 }

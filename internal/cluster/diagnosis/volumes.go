@@ -1,4 +1,4 @@
-package admin
+package diagnosis
 
 import (
 	"cmp"
@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/internal/shell"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -19,9 +19,9 @@ import (
 func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	about, before := aboutVolume(o), len(e.findings)
 	for _, c := range e.Conditions(o) {
-		level := doctor.Warns
+		level := finding.Warns
 		if c.Type == v1alpha1.ConditionReady && (c.Reason == rules.ReasonBlocked || !e.Unconfirmed(o)) {
-			level = doctor.Stops
+			level = finding.Stops
 		}
 		if c.Message != "" {
 			e.add(level, about, strings.TrimSuffix(c.Message, rules.SeeDoctor), e.fix(o, c))
@@ -30,11 +30,11 @@ func (e *examination) volume(o *v1alpha1.VolumeObject) {
 	// Conditions lag by 15 s, so also report problems that are not yet in a condition.
 	if len(e.findings) == before && o.Status.Phase == v1alpha1.VolumeReady {
 		for _, d := range e.Diagnoses(o) {
-			e.add(doctor.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
+			e.add(finding.Warns, about, d.String(), cmp.Or(d.Fix, replacedAutomatically))
 		}
 		for _, m := range o.Status.Members {
 			if d := e.Obstructed(o, m); d.Cause != rules.CauseNone {
-				e.add(doctor.Warns, about, d.String(), d.Fix)
+				e.add(finding.Warns, about, d.String(), d.Fix)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (e *examination) fix(o *v1alpha1.VolumeObject, c metav1.Condition) string {
 		}
 		return cmp.Or(e.QuorumFix(o), events)
 	case v1alpha1.ConditionFreeSpace:
-		return "to increase the size, if the class allows that: " + growSizeCommand(o, patch)
+		return "to increase the size, if the class allows that: " + growSizeCommand(o)
 	case v1alpha1.ConditionOrphaned:
 		return "to keep the data: " + patch + `'{"spec":{"reclaim":"Retain"}}'`
 	case v1alpha1.ConditionPlacement:
@@ -109,9 +109,9 @@ func placementFix(reason string) string {
 	return "add a node that suits the class, or move the pod if the replica is on its node" + plan
 }
 
-func growSizeCommand(o *v1alpha1.VolumeObject, patchVolume string) string {
+func growSizeCommand(o *v1alpha1.VolumeObject) string {
 	if o.Spec.Claim == "" {
-		return fmt.Sprintf(`%s'{"spec":{"size":%d}}'`, patchVolume, rules.LargerSize(o))
+		return fmt.Sprintf("kubectl remora grow -n %s %s %s", o.Namespace, o.Name, v1alpha1.FormatSize(rules.LargerSize(o)))
 	}
 	if o.Namespace == v1alpha1.LocalBucketName && o.Spec.Claim == v1alpha1.LocalBucketName {
 		// Helm owns this claim. After a patch, every upgrade would fail while trying to shrink it.
@@ -164,10 +164,10 @@ func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
 	}
 	switch onSpot := on(spot); {
 	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
-		e.add(doctor.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
+		e.add(finding.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
 			GrowCommand(o))
 	case len(members) > 1 && 2*len(onSpot) > len(members):
-		e.add(doctor.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
+		e.add(finding.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
 			"give class "+o.Spec.Class+" a nodeSelector for non-spot nodes, then run kubectl remora evacuate for each of: "+
 				strings.Join(onSpot, ", "))
 	}
@@ -190,4 +190,36 @@ func GrowCommand(o *v1alpha1.VolumeObject) string {
 		return "copy its files to a volume of the class replicated (engine local supports only one replica)"
 	}
 	return fmt.Sprintf(`kubectl -n %s patch volumes.remora.dev %s --type=merge -p '{"spec":{"replicas":3}}'`, o.Namespace, o.Name)
+}
+
+// shared reports a shared volume that has no owner, has lost clients, or can take no more clients.
+func (e *examination) shared(o *v1alpha1.VolumeObject, about string) {
+	clients := o.Status.Clients
+	// Without a quorum, the finding about the condition Ready has the cause.
+	if down := e.OwnerDown(o); down != nil && len(clients) > 0 && e.Majority(o) {
+		e.add(finding.Stops, about, fmt.Sprintf("no keeper owns it, so its pods wait: %v", down),
+			"another keeper normally takes over within seconds; otherwise see why: kubectl -n "+e.system+
+				" logs -l app.kubernetes.io/name=remora-keeper --prefix")
+	}
+	if lost := slices.DeleteFunc(slices.Clone(clients), func(c v1alpha1.Client) bool { return !c.Lost }); len(lost) > 0 {
+		e.add(finding.Warns, about, "the locks of its pods on lost nodes were released: "+ListClients(lost),
+			"bring the nodes back, or delete the pods; a pod that held a lock must restart its application")
+	}
+	if len(clients) >= v1alpha1.MaxClients {
+		e.add(finding.Warns, about, fmt.Sprintf("is mounted by %d pods, which is the limit, so no further pod can start", len(clients)),
+			"run fewer pods, or divide them among several claims")
+	}
+}
+
+// ListClients formats the clients of a shared volume.
+func ListClients(clients []v1alpha1.Client) string {
+	var all []string
+	for _, c := range clients {
+		text := c.Pod + " on " + c.Node
+		if c.Lost {
+			text += " (lost)"
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, ", ")
 }
