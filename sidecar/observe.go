@@ -18,6 +18,7 @@ import (
 func (s *sidecar) observe(mux *http.ServeMux) {
 	mux.HandleFunc("GET /activity", localOnly(s.trace.ServeActivity))
 	mux.HandleFunc("GET /traces", localOnly(s.trace.ServeTraces))
+	mux.HandleFunc("GET /paths", localOnly(s.trace.ServePaths))
 	mux.HandleFunc("GET /trace-rule", localOnly(s.volumeHandler((*volume).traceRule)))
 	mux.HandleFunc("PUT /trace-rule", localOnly(s.volumeHandler((*volume).setTraceRule)))
 	mux.HandleFunc("GET /snapshots", localOnly(s.volumeHandler((*volume).listSnapshots)))

@@ -2,6 +2,7 @@ package telemetry_test
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -97,4 +98,25 @@ func TestScrapeSucceedsWhileTreeHangs(t *testing.T) {
 	for range 2 {
 		require.Contains(t, g.scrape(""), `directory="3"`)
 	}
+}
+
+func TestPathsAreServedButNotExported(t *testing.T) {
+	files := tree{}
+	files.add(1, "pg", 2, true)
+	files.add(2, "wal\x1b", 3, false)
+	files.add(2, "unseen", 4, false)
+	g := newRig(t, "off")
+	g.SetTree(files, false)
+	g.Found(3, 2)
+	g.request(telemetry.OpWrite, 3, 1)
+	serves := func(query, want string) {
+		require.Eventually(t, func() bool {
+			w := httptest.NewRecorder()
+			g.r.ServePaths(w, httptest.NewRequest("GET", "/paths?volume=v&"+query, nil))
+			return w.Body.String() == want+"\n"
+		}, time.Minute, time.Millisecond, want)
+	}
+	serves("inode=2&inode=3&inode=4", `{"2":"/pg","3":"/pg/wal\\x1b"}`)
+	serves("inode=4&inode=5&scan", `{"4":"/pg/unseen"}`)
+	require.NotContains(t, g.scrape(""), "/pg")
 }

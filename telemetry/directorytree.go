@@ -38,12 +38,14 @@ const (
 // and the paths of directories.
 type treeSearch struct {
 	paths atomic.Pointer[map[uint64]foundPath] // a stored map is never modified
+	asked atomic.Bool                          // ServePaths is running
 
 	mu    sync.Mutex // held during a search; acquired before directories.mu
 	tree  Tree
 	named bool
-	next  int64      // earliest start time of the next search
-	walk  []position // positions left to read; empty if no walk is in progress
+	files map[uint64]foundPath // the results of ServePaths, which must not become labels
+	next  int64                // earliest start time of the next search
+	walk  []position           // positions left to read; empty if no walk is in progress
 }
 
 type position struct{ dir, after uint64 }
@@ -130,8 +132,7 @@ func (s *treeSearch) pathOf(dir uint64, budget *int) (path string) {
 	for dir != rootInode {
 		parent := s.find(dir, budget, func(e Entry) bool { return e.Name == ".." }).Inode
 		name := s.find(parent, budget, func(e Entry) bool { return e.Inode == dir }).Name
-		quoted := strconv.Quote(name)
-		if path = "/" + quoted[1:len(quoted)-1] + path; name == "" || len(path) > longestLabel {
+		if path = joinPath("/", name) + path; name == "" || len(path) > longestLabel {
 			return ""
 		}
 		dir = parent

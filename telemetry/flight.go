@@ -7,10 +7,11 @@ import (
 )
 
 // The flight recorder of a volume keeps the FlightPerSecond slowest requests of each second for the
-// last FlightWindow. It does so regardless of the sampling rule, and even if span export is
-// disabled.
+// last FlightWindow, and as many of each hour for the last FlightDay. It does so regardless of the
+// sampling rule, and even if span export is disabled.
 const (
 	FlightWindow    = time.Minute
+	FlightDay       = 24 * time.Hour
 	FlightPerSecond = 5
 )
 
@@ -21,13 +22,13 @@ type flightRecorder struct {
 	floor atomic.Int64 // lowest rank in the newest slot, once that slot is full
 
 	mu sync.Mutex
-	// seconds is a circular buffer. It is allocated separately so that the garbage collector does
-	// not scan it for pointers.
-	seconds []flightSecond
+	// seconds and hours are circular buffers. They are allocated separately so that the garbage collector
+	// does not scan them for pointers.
+	seconds, hours []flightSlot
 }
 
-type flightSecond struct {
-	second  int64
+type flightSlot struct {
+	number  int64 // of the second or hour
 	count   int
 	entries [FlightPerSecond]flightEntry
 }
@@ -56,20 +57,16 @@ func (f *flightRecorder) add(io *IO, rank int64, kept bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	second := io.rec.end / int64(time.Second)
-	s := &f.seconds[uint64(second)%uint64(len(f.seconds))]
-	if s.second != second {
-		s.second, s.count = second, 0
-	}
-	var e *flightEntry
-	if s.count < FlightPerSecond {
-		e = &s.entries[s.count]
-		s.count++
-	} else if e = s.lowest(); rank <= e.rank {
+	s, e := claimEntry(f.seconds, second, rank)
+	if e == nil {
 		return
 	}
 	*e = flightEntry{rank: rank, kept: kept, rec: io.rec}
 	if io.waited {
 		e.wait, e.rec.leftOut = io.wait, io.wait.leftOut
+	}
+	if _, ofHour := claimEntry(f.hours, io.rec.end/int64(time.Hour), rank); ofHour != nil {
+		*ofHour = *e
 	}
 	if until := (second + 1) * int64(time.Second); until >= f.until.Load() {
 		floor := int64(0)
@@ -81,7 +78,22 @@ func (f *flightRecorder) add(io *IO, rank int64, kept bool) {
 	}
 }
 
-func (s *flightSecond) lowest() *flightEntry {
+// claimEntry returns a slot of a circular buffer, and the entry that a request replaces, if any.
+func claimEntry(slots []flightSlot, number, rank int64) (*flightSlot, *flightEntry) {
+	s := &slots[uint64(number)%uint64(len(slots))]
+	if s.number != number {
+		s.number, s.count = number, 0
+	}
+	if s.count < FlightPerSecond {
+		s.count++
+		return s, &s.entries[s.count-1]
+	} else if e := s.lowest(); rank > e.rank {
+		return s, e
+	}
+	return s, nil
+}
+
+func (s *flightSlot) lowest() *flightEntry {
 	lowest := &s.entries[0]
 	for i := range s.entries {
 		if s.entries[i].rank < lowest.rank {
@@ -91,12 +103,16 @@ func (s *flightSecond) lowest() *flightEntry {
 	return lowest
 }
 
-// since appends to dst the requests that ended at or after from. It releases the lock after each
-// one-second slot so that writers are not blocked for long.
-func (f *flightRecorder) since(dst []flightEntry, from int64) []flightEntry {
-	for i := range f.seconds {
+// since appends to dst the requests of the last period. It releases the lock after each slot so that writers
+// are not blocked for long.
+func (f *flightRecorder) since(dst []flightEntry, now int64, last time.Duration) []flightEntry {
+	slots, from := f.seconds, now-int64(last)
+	if last > FlightWindow {
+		slots = f.hours
+	}
+	for i := range slots {
 		f.mu.Lock()
-		s := f.seconds[i]
+		s := slots[i]
 		f.mu.Unlock()
 		for _, e := range s.entries[:s.count] {
 			if e.rec.end >= from {

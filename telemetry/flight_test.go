@@ -64,8 +64,21 @@ func TestServeTraces(t *testing.T) {
 	require.Subset(t, peer.Attributes, map[string]string{"k8s.node.name": "one", "remora.peer.needed": "true"})
 	require.Equal(t, 90*time.Millisecond, peer.Children[1].Duration)
 
-	for _, query := range []string{"last=30", "last=-1s", "last=2m", "slowest=0", "slowest=all"} {
+	for _, query := range []string{"last=30", "last=-1s", "last=25h", "slowest=0", "slowest=all"} {
 		require.Equal(t, http.StatusBadRequest, get(query).Code, query)
 		require.Contains(t, get(query).Body.String(), "such as", query)
 	}
+}
+
+func TestTheSlowestRequestsOfADayAreKept(t *testing.T) {
+	const hour = 3600_000
+	g := newRig(t, "off")
+	for h := range int64(30) {
+		for i := range int64(100) {
+			g.read(1000+h*hour+i*1000, 1+(30-h)*10+i%7, 0)
+		}
+	}
+	day := g.r.Slowest(telemetry.FlightDay, 1000)
+	require.LessOrEqual(t, len(day), 25*telemetry.FlightPerSecond)
+	require.Equal(t, 247*time.Millisecond, day[0].Duration, "the hour 6 is the oldest that is wholly within the day")
 }

@@ -227,7 +227,7 @@ func (m *opMetrics) collect(ch chan<- prometheus.Metric, volume string, op Op, e
 // exemplars. Reusing the flight recorder adds no cost to the I/O path.
 func (v *VolumeRecorder) exemplars() map[Op][]prometheus.Exemplar {
 	byOp, skew := map[Op][]prometheus.Exemplar{}, v.r.skew()
-	for _, e := range v.flight.since(nil, v.r.now()-int64(FlightWindow)) {
+	for _, e := range v.flight.since(nil, v.r.now(), FlightWindow) {
 		if rec := &e.rec; e.kept {
 			byOp[rec.op] = append(byOp[rec.op], prometheus.Exemplar{
 				Value: time.Duration(rec.end - rec.start).Seconds(), Timestamp: time.Unix(0, rec.end+skew),

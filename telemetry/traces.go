@@ -42,7 +42,7 @@ func (r *Recorder) slowest(volume string, last time.Duration, n int) []Request {
 		if volume != "" && v.name != volume {
 			continue
 		}
-		entries = v.flight.since(entries, r.now()-int64(last))
+		entries = v.flight.since(entries, r.now(), last)
 		slices.SortFunc(entries, func(a, b flightEntry) int { return cmp.Compare(b.rank, a.rank) })
 		entries = entries[:min(n, len(entries))]
 	}
@@ -85,8 +85,8 @@ func (e *flightEntry) request(b *batch) Request {
 func (r *Recorder) ServeTraces(w http.ResponseWriter, q *http.Request) {
 	lastText, slowestText := cmp.Or(q.FormValue("last"), "30s"), cmp.Or(q.FormValue("slowest"), "20")
 	last, err := time.ParseDuration(lastText)
-	if err != nil || last <= 0 || last > FlightWindow {
-		http.Error(w, fmt.Sprintf("last=%q: must be a positive duration up to %v, such as 30s", lastText, FlightWindow),
+	if err != nil || last <= 0 || last > FlightDay {
+		http.Error(w, fmt.Sprintf("last=%q: must be a positive duration up to %v, such as 30s", lastText, FlightDay),
 			http.StatusBadRequest)
 		return
 	}

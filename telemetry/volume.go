@@ -48,7 +48,7 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	v := &VolumeRecorder{r: r, name: name, began: r.now(), index: uint32(len(r.volumes))}
 	v.pool.New = v.newIO
 	v.directories.places, v.directories.counts = new([placesSize]place), new([sketchSize]directoryCounts)
-	v.flight.seconds = make([]flightSecond, FlightWindow/time.Second+1)
+	v.flight.seconds, v.flight.hours = make([]flightSlot, FlightWindow/time.Second+1), make([]flightSlot, FlightDay/time.Hour+1)
 	v.SetSampling(sampling)
 	r.volumes = append(r.volumes, v)
 	return v

@@ -19,7 +19,7 @@ import (
 func adminCommands() []*cobra.Command {
 	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
 		rebalanceCommand(), moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
-		standbyCommand(), warmCommand(), migrateCommand(), growCommand(), classCommand()}
+		standbyCommand(), warmCommand(), migrateCommand(), growCommand(), classCommand(), capacityCommand()}
 }
 
 // kubectlFlags adds kubectl's --kubeconfig, --context and --namespace flags to c.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,7 @@ import (
 func classCommand() *cobra.Command {
 	c := &cobra.Command{Use: "class", Short: "Manage VolumeClasses", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	c.AddCommand(allowBlockCommand())
+	c.AddCommand(applyCommand(), allowBlockCommand())
 	return c
 }
 
@@ -34,5 +35,25 @@ that ends in * matches a prefix.`,
 			return errors.New("expected a class and its namespaces, or only --existing; usage: " + c.UseLine())
 		}
 		return classes.AllowBlock(ctx, in, args[0], args[1:])
+	})
+}
+
+func applyCommand() *cobra.Command {
+	c := &cobra.Command{Use: "apply CLASS", Short: "Bring the existing volumes of a class in line with it",
+		Long: `Bring the existing volumes of a class in line with it, in all namespaces or in the one that -n names.
+
+The command adds missing replicas, gives the class to the volumes whose pods name it, and restarts
+the pods whose sidecars have older settings. It takes one step at a time, respects
+PodDisruptionBudgets, and stops if a volume or a pod does not become healthy. It removes no replica,
+and restarts only the pods of StatefulSets, Deployments and DaemonSets.`,
+		Example: "  kubectl remora class apply replicated --dry-run"}
+	var cfg classes.ApplyConfig
+	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "only print the steps")
+	c.Flags().DurationVar(&cfg.Timeout, "timeout", 30*time.Minute, "how long to wait for each step")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		if cfg.Class = args[0]; !c.Flags().Changed("namespace") {
+			in.Namespace = ""
+		}
+		return classes.Apply(ctx, in, cfg)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/admin/standbys"
+	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/observe"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/cmd/internal/ui"
@@ -30,24 +32,64 @@ func (t *clusterTarget) Flags(cmd *cobra.Command) {
 	cmd.PersistentPreRun = func(*cobra.Command, []string) { t.config = config }
 }
 
-func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
+func (t *clusterTarget) connect() (wholeCluster, error) {
 	config, err := t.config.ClientConfig()
 	if err != nil {
-		return nil, "", fmt.Errorf("no cluster is configured; set --kubeconfig or KUBECONFIG: %w", err)
+		return wholeCluster{}, fmt.Errorf("no cluster is configured; set --kubeconfig or KUBECONFIG: %w", err)
 	}
 	namespace, _, err := t.config.Namespace()
 	if err != nil {
-		return nil, "", err
+		return wholeCluster{}, err
 	}
 	cluster, err := admin.Connect(config, namespace, nil)
+	return wholeCluster{cluster}, err
+}
+
+func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, error) {
+	cluster, err := t.connect()
 	if err != nil {
 		return nil, "", err
 	}
-	s, err := portforward.New(config, namespace)
+	s, err := cluster.open(cluster.Namespace)
 	if err == nil {
 		_, err = s.Pods(ctx)
 	}
-	return withReplicaStatus{s, *cluster}, namespace, err
+	return s, cluster.Namespace, err
+}
+
+func (t *clusterTarget) OpenCluster() (ui.Cluster, error) { return t.connect() }
+
+// wholeCluster implements ui.Cluster.
+type wholeCluster struct{ *admin.Cluster }
+
+func (c wholeCluster) Sidecars(namespace string) (ui.Sidecars, error) { return c.open(namespace) }
+
+func (c wholeCluster) open(namespace string) (withReplicaStatus, error) {
+	in := *c.Cluster
+	in.Namespace = namespace
+	s, err := portforward.New(in.REST, namespace)
+	return withReplicaStatus{s, in}, err
+}
+
+func capacityCommand() *cobra.Command {
+	c := &cobra.Command{Use: "capacity", Args: cobra.NoArgs, Short: "Show the space of each disk, and what each namespace uses",
+		Long: `Show the used, free and promised space of each disk, when it is full at the rate of the last day,
+and the volumes and the budget of each namespace. A user who may not see the whole cluster gets one
+namespace.`, Example: "  kubectl remora capacity"}
+	output := c.Flags().StringP("output", "o", "text", "output `FORMAT`: text or json")
+	return inCluster(c, func(ctx context.Context, in *admin.Cluster, _ []string) error {
+		if err := doctor.CheckFormat(*output); err != nil {
+			return err
+		}
+		all, err := in.Overview(ctx)
+		if err != nil {
+			return err
+		} else if *output == "json" {
+			return in.PrintJSON(all.Capacity)
+		}
+		_, err = io.WriteString(in.Out, all.Capacity.String())
+		return err
+	})
 }
 
 // withReplicaStatus adds the replica states from `kubectl remora status` to the sidecars' reports.

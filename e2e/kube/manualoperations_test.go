@@ -22,6 +22,8 @@ func TestManualDailyOperations(t *testing.T) {
 	require.Contains(t, u.step("Operations", "status -A").run(), "data-db-0")
 	require.NotContains(t, u.step("Operations", "doctor").run(), u.name+"/")
 	require.Contains(t, u.step("Operations", "verify").run(), "all replicas are the same")
+	require.Contains(t, u.step("See the whole cluster", "top -A").run(), u.name+"/data-db-0")
+	require.Contains(t, u.step("See the whole cluster", "capacity").run(), u.name)
 	get := u.step("Read the state of a volume", "kubectl get")
 	headings := func(table string) []string { return strings.Fields(strings.SplitN(table, "\n", 2)[0]) }
 	require.Equal(t, headings(get.Output), headings(get.run()))

@@ -65,6 +65,7 @@ func TestCommandsOfTenants(t *testing.T) {
 	const view, edit, administrator = 0, 1, 3
 	roles := []string{"view", "edit", "admin"}
 	commands := map[string]int{ // the first role that may run each
+		"capacity": view, "top -A --once": view, "class apply replicated --dry-run": administrator, "trace path data-db-0 1": edit,
 		"doctor": view, "doctor --bundle b.tar.gz": view, "status": view, "undelete": view, "standby status": view,
 		"snapshot list": view, "snapshot show data-db-0@first": view, "snapshot coverage": view, "snapshot move": view,
 		"verify data-db-0": edit, "grow data-db-0 9Gi": edit, "top --once": edit, "trace --once": edit, "warm data-db-0": edit,

@@ -30,6 +30,8 @@ func outputOf(name string) (_ output, rendered bool) {
 	switch name {
 	case "checks.yaml", "classes.yaml", "localbucket.yaml", "opt-in.yaml": // these apply only to values that a user sets
 		return output{}, false
+	case "monitoring.yaml": // copyMonitoring writes it
+		return output{}, false
 	case "certificate.yaml":
 		return output{"overlays/cert-manager/certificate.yaml", "node", "cert-manager"}, true
 	case "rbac-self-signed.yaml":
@@ -46,7 +48,7 @@ func outputOf(name string) (_ output, rendered bool) {
 
 func main() {
 	templates, _ := filepath.Glob(chartDir + "templates/*.yaml") // fails only for a bad pattern
-	err := copyCRDs()
+	err := errors.Join(copyCRDs(), copyMonitoring())
 	for _, path := range templates {
 		if to, rendered := outputOf(filepath.Base(path)); rendered {
 			err = errors.Join(err, renderFile(path, to))

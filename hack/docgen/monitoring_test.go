@@ -44,12 +44,17 @@ func TestAlerts(t *testing.T) {
 	promtool(t, map[string][]byte{"rules.json": rule.Spec, "cases.yaml": cases}, "test", "rules", "cases.yaml")
 }
 
-func TestDashboard(t *testing.T) {
+func TestDashboards(t *testing.T) {
 	longtest.Skip(t)
+	checkDashboard(t, "dashboard.json")
+	checkDashboard(t, "cluster.json")
+}
+
+func checkDashboard(t *testing.T, file string) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	require.NoError(t, json.Unmarshal(read(t, monitoring+"dashboard.json"), &dashboard))
+	require.NoError(t, json.Unmarshal(read(t, monitoring+file), &dashboard))
 	require.NotEmpty(t, dashboard.Panels)
 	rules := []byte("groups:\n- name: dashboard\n  rules:\n")
 	for i, panel := range dashboard.Panels {

@@ -23,6 +23,8 @@ type Finding struct {
 	Text  string `json:"text"`
 	// Fix is a command to run or a change to make. It is empty if no action is needed.
 	Fix string `json:"fix,omitempty"`
+	// Cause is the subject of another finding, such as "node n3", if this one follows from it.
+	Cause string `json:"cause,omitempty"`
 	// Unchecked means that the check could not be made.
 	Unchecked bool `json:"unchecked,omitempty"`
 }

@@ -136,6 +136,10 @@ keeperProxy: {}
 controllerArgs: []
 # Additional flags for the webhook (docs/operate/privileged.md), such as [--kubelet-dir=/var/lib/kubelet].
 webhookArgs: []
+# Whether to install monitors, alerts and dashboards if the cluster has the Prometheus Operator.
+monitoring: true
+# The labels by which your Prometheus selects monitors and alerts, such as {release: prometheus}.
+monitoringLabels: {}
 # A bucket inside the cluster, so that snapshots need no object store (docs/backup/local-bucket.md). The
 # classes replicated and witnessed then use it, and so does a class named default in `classes`.
 localBucket:

@@ -52,6 +52,8 @@ type Disk struct {
 	Volatile bool `json:"volatile,omitempty"`
 	// Used is the bytes that all files on the disk occupy. Older plugins omit it.
 	Used int64 `json:"used,omitempty"`
+	// Growth is the change of Used in bytes per day, over at most the last day. It is 0 without an estimate.
+	Growth int64 `json:"growth,omitempty"`
 	// Capacity is the total size of the replicas that the disk accepts, or 0 if there is no limit.
 	// Committed is the total size of those that it has.
 	Capacity  int64 `json:"capacity,omitempty"`

@@ -179,7 +179,7 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 		r.refuse("spec.class", now.Spec.Class, "differs in "+field+", which is fixed when a volume is created",
 			"a class with the "+field+" of "+old.Spec.Class, "create a volume of the new class, and copy the files")
 	default:
-		r.warn("spec.class: changes reclaim, keepFor, nodeSelector, diskTags, limits and failover only; fix: for the other settings, " +
+		r.warn("spec.class: changes snapshots, reclaim, keepFor, nodeSelector, diskTags, limits and failover only; fix: for the other settings, " +
 			"change the workload's class annotation and this Volume's spec.replicas")
 	}
 	if now.Spec.Size > old.Spec.Size {

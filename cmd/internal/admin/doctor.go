@@ -41,6 +41,7 @@ func (c *Cluster) Examine(ctx context.Context) []doctor.Finding {
 	// examineWaiting links the claims that examineMachines needs.
 	findings := slices.Concat(c.examineData(ctx, s), examineCoverage(ctx, from, s), examineWaiting(ctx, from, s),
 		examineMachines(ctx, c.Objects, s), c.examineMigrations(ctx))
+	diagnosis.Attribute(s, findings)
 	served, err := c.pods.Discovery().ServerGroups()
 	if err != nil {
 		return append(findings, unreadable("group snapshots", err)...)

@@ -54,6 +54,8 @@ type VolumeStatus struct {
 	// owns the volume, or empty if no keeper does.
 	Remote     bool   `json:"remote,omitempty"`
 	ServerNode string `json:"serverNode,omitempty"`
+	// Drift lists the settings of a class that kubectl remora class apply would put into effect.
+	Drift []string `json:"drift,omitempty"`
 	// Raw is set if pods get the volume as a block device, whose usage is unknown.
 	Raw bool `json:"raw,omitempty"`
 	// Operation is status.operation of the Volume.
@@ -86,11 +88,13 @@ func (c *Cluster) Status(ctx context.Context, names []string, asJSON bool) error
 		return err
 	}
 	all, buckets, evicting := []VolumeStatus{}, c.bucketProblems(ctx), c.evictingClasses(ctx)
+	drift := c.driftByVolume(ctx, s)
 	for _, o := range list.Items {
 		if len(names) > 0 && !slices.Contains(names, o.Name) && !slices.Contains(names, o.Spec.Claim) {
 			continue
 		}
 		v := StatusOf(&o, s)
+		v.Drift = drift[o.UID]
 		if why := buckets[o.Spec.Class]; why != "" {
 			v.Problems = append(v.Problems, "the bucket of its class is unusable: "+why)
 		}
@@ -248,6 +252,9 @@ func (c *Cluster) printStatus(all []VolumeStatus) error {
 			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, which no keeper serves; see kubectl remora doctor")
 		} else if v.Remote {
 			notes = append(notes, v.Namespace+"/"+v.Name+": remote mount, served by the keeper on "+v.ServerNode)
+		}
+		if len(v.Drift) > 0 {
+			notes = append(notes, v.Namespace+"/"+v.Name+": not in effect until kubectl remora class apply: "+strings.Join(v.Drift, ", "))
 		}
 		if v.Operation.Kind != "" {
 			notes = append(notes, v.Namespace+"/"+v.Name+": "+v.Operation.String())

@@ -58,7 +58,7 @@ func write(w io.Writer, format string, all []Finding) error {
 		return e.Encode(all)
 	}
 	var b strings.Builder
-	for _, f := range all {
+	for _, f := range finding.Group(all) {
 		plain.Fprintf(&b, "%-6s %s: %s\n", f.Level, f.About, f.Text)
 		if f.Fix != "" {
 			plain.Fprintf(&b, "       fix: %s\n", f.Fix)

@@ -38,3 +38,23 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
+
+// ClusterTarget is a Target that can also show all namespaces.
+type ClusterTarget interface {
+	OpenCluster() (ui.Cluster, error)
+}
+
+// clusterFlag registers --all-namespaces if the target supports it. open returns nil without that flag.
+func clusterFlag(cmd *cobra.Command, t Target, usage string) (open func() (ui.Cluster, error)) {
+	cluster, supported := t.(ClusterTarget)
+	var all bool
+	if supported {
+		cmd.Flags().BoolVarP(&all, "all-namespaces", "A", false, usage)
+	}
+	return func() (ui.Cluster, error) {
+		if !all {
+			return nil, nil
+		}
+		return cluster.OpenCluster()
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/remora-storage/remora/cmd/internal/top"
+	"github.com/remora-storage/remora/cmd/internal/ui"
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/plain"
 )
@@ -19,6 +20,7 @@ import (
 func topCommand(program string, t Target) *cobra.Command {
 	w := watchFlags{target: t}
 	var interval time.Duration
+	var openCluster func() (ui.Cluster, error)
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show live I/O latency and its causes for the volumes of a namespace",
@@ -33,10 +35,16 @@ docs/operate/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 			if interval < 100*time.Millisecond {
 				return fmt.Errorf("--interval %v is too short; use 100ms or more, such as 2s", interval)
 			}
+			if cluster, err := openCluster(); err != nil {
+				return err
+			} else if cluster != nil {
+				return w.topCluster(cmd.Context(), cmd.OutOrStdout(), cluster, max(interval, clusterInterval))
+			}
 			return w.top(cmd.Context(), cmd.OutOrStdout(), interval)
 		},
 	}
 	w.flags(cmd, "print one interval and exit")
+	openCluster = clusterFlag(cmd, t, "show the cluster's problems, disks, teams, volumes, backups and operations instead")
 	cmd.Flags().DurationVar(&interval, "interval", time.Second, "`TIME` between refreshes")
 	return cmd
 }
@@ -58,14 +66,34 @@ func (w *watchFlags) top(ctx context.Context, out io.Writer, interval time.Durat
 		if err != nil {
 			return err
 		}
-		if f, ok := plain.Raw(out).(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
-			fmt.Fprint(f, "\x1b[H\x1b[J") // clear the screen
-		}
-		if err := w.print(out, report); err != nil || w.once {
+		if err := w.printScreen(out, report); err != nil || w.once {
 			return err
 		}
 	}
 	return nil
+}
+
+// clusterInterval is the least time between two readings of all Volumes, pods and nodes.
+const clusterInterval = 10 * time.Second
+
+func (w *watchFlags) topCluster(ctx context.Context, out io.Writer, cluster ui.Cluster, interval time.Duration) error {
+	for again := true; again; again = !w.once && backoff.Sleep(ctx, interval) {
+		all, err := cluster.Overview(ctx)
+		if err == nil {
+			err = w.printScreen(out, all)
+		}
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *watchFlags) printScreen(out io.Writer, v fmt.Stringer) error {
+	if f, ok := plain.Raw(out).(*os.File); ok && term.IsTerminal(int(f.Fd())) && w.output == "text" && !w.once {
+		fmt.Fprint(f, "\x1b[H\x1b[J") // clear the screen
+	}
+	return w.print(out, v)
 }
 
 // watchFlags holds the flags that top and trace share.

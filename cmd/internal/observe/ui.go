@@ -14,6 +14,7 @@ const JaegerUsage = "`URL` of the Jaeger UI, such as http://localhost:16686; add
 
 func uiCommand(program string, t Target) *cobra.Command {
 	var cfg ui.Config
+	var openCluster func() (ui.Cluster, error)
 	cmd := &cobra.Command{
 		Use:   "ui",
 		Short: "Serve a read-only web UI for the volumes of a namespace",
@@ -25,19 +26,25 @@ The printed URL contains a secret token. Press Ctrl-C to stop.`,
 			program),
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if cfg.Sidecars, cfg.Namespace, err = t.Open(cmd.Context()); err != nil {
+			title := "Overview of the cluster"
+			if cfg.Cluster, err = openCluster(); err == nil && cfg.Cluster == nil {
+				cfg.Sidecars, cfg.Namespace, err = t.Open(cmd.Context())
+				title = "Volumes of namespace " + cfg.Namespace
+			}
+			if err != nil {
 				return err
 			}
 			server, err := ui.Open(cfg)
 			if err != nil {
 				return err
 			}
-			plain.Fprintf(cmd.OutOrStdout(), "Volumes of namespace %s: %s\n", cfg.Namespace, server.URL)
+			plain.Fprintf(cmd.OutOrStdout(), "%s: %s\n", title, server.URL)
 			<-cmd.Context().Done()
 			return server.Close()
 		},
 	}
 	t.Flags(cmd)
+	openCluster = clusterFlag(cmd, t, "open on the whole cluster: problems, disks, teams, volumes, backups and operations")
 	cmd.Flags().StringVar(&cfg.Listen, "listen", "127.0.0.1:0", "serve at `HOST:PORT`; port 0 picks a free port")
 	cmd.Flags().StringVar(&cfg.Jaeger, "jaeger", "", JaegerUsage)
 	return cmd

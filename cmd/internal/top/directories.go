@@ -11,6 +11,7 @@ import (
 // Directory holds the request statistics of a directory and its files.
 type Directory struct {
 	Directory string        `json:"directory"`
+	Path      string        `json:"path,omitempty"` // set if Directory is an inode number
 	PerSecond float64       `json:"perSecond"`
 	P99       time.Duration `json:"p99Nanos"`
 	Time      time.Duration `json:"timeNanos"` // total duration of all requests

@@ -15,6 +15,7 @@ import (
 type Follower struct {
 	Sidecars Sidecars
 	AtLeast  time.Duration // minimum duration of a slow request
+	Past     time.Duration // how far the first call looks back, if that is more than telemetry.FlightWindow
 
 	seen     map[string]time.Time // when each span ID was first returned
 	complete time.Time            // start of the last poll to which every pod responded
@@ -31,6 +32,11 @@ func (f *Follower) Next(ctx context.Context) ([]Request, map[string]string, erro
 	now := time.Now()
 	last := min(now.Sub(f.complete), telemetry.FlightWindow-overlap) + overlap
 	all, unanswered := slowest(ctx, f.Sidecars, pods, last, math.MaxInt32)
+	if f.seen == nil && f.Past > last {
+		earlier, failed := slowest(ctx, f.Sidecars, pods, f.Past, math.MaxInt32)
+		all = append(all, earlier...)
+		maps.Copy(unanswered, failed)
+	}
 	if len(unanswered) == 0 {
 		f.complete = now
 	}
@@ -45,6 +51,7 @@ func (f *Follower) Next(ctx context.Context) ([]Request, map[string]string, erro
 		}
 	}
 	maps.DeleteFunc(f.seen, func(_ string, at time.Time) bool { return now.Sub(at) > 2*telemetry.FlightWindow })
+	NameFiles(ctx, f.Sidecars, fresh)
 	slices.SortFunc(fresh, func(a, b Request) int { return a.Start.Compare(b.Start) })
 	return fresh, unanswered, nil
 }

@@ -59,7 +59,7 @@ func (v Volume) write(b *strings.Builder) {
 	}
 	for _, d := range v.Directories[:min(len(v.Directories), directoriesShown)] {
 		plain.Fprintf(b, "  directory %s: %.1f/s, p99 %s, read %s/s, written %s/s\n",
-			d.Directory, d.PerSecond, Short(d.P99), Bytes(d.Read), Bytes(d.Written))
+			cmp.Or(d.Path, d.Directory), d.PerSecond, Short(d.P99), Bytes(d.Read), Bytes(d.Written))
 	}
 	for _, p := range v.Peers {
 		if p.Answers > 0 {
@@ -91,6 +91,9 @@ func (q Request) String() string { return plain.Line(q.headline()) + "\n" + tree
 
 func (q Request) headline() string {
 	line := fmt.Sprintf("%s %s %s", q.Start.UTC().Format("15:04:05.000Z"), q.Volume, describe(&q.Span))
+	if q.Path != "" {
+		line += " path=" + q.Path
+	}
 	if q.Kept {
 		line += " trace=" + q.TraceID
 	}

@@ -74,7 +74,8 @@ type Peer struct {
 
 // Request is a request from a pod's flight recorder.
 type Request struct {
-	Pod string `json:"pod"`
+	Pod  string `json:"pod"`
+	Path string `json:"path,omitempty"` // see NameFiles
 	telemetry.Request
 }
 
@@ -112,6 +113,8 @@ func (t *Top) Sample(ctx context.Context) (Report, error) {
 	t.before = now
 	r.Slowest, r.Unanswered = slowest(ctx, t.Sidecars, answered, slowestWindow, slowestShown)
 	r.Slowest = r.Slowest[:min(len(r.Slowest), slowestShown)]
+	NameFiles(ctx, t.Sidecars, r.Slowest)
+	nameDirectories(ctx, t.Sidecars, r.Volumes)
 	maps.Copy(r.Unanswered, unanswered)
 	return r, nil
 }
@@ -172,7 +175,7 @@ func slowest(ctx context.Context, s Sidecars, pods []string, last time.Duration,
 	all := []Request{}
 	for _, pod := range pods {
 		for _, q := range byPod[pod] {
-			all = append(all, Request{pod, q})
+			all = append(all, Request{Pod: pod, Request: q})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Request) int { return cmp.Compare(b.Duration, a.Duration) })

@@ -17,6 +17,7 @@ func functions() template.FuncMap {
 	return template.FuncMap{
 		"time": top.Short, "bytes": top.Bytes, "attributes": top.Attributes, "search": SearchURL,
 		"heatMap": heatMap, "sparkline": sparkline, "waterfall": waterfall,
+		"list":    func(all ...[]top.Request) [][]top.Request { return all },
 		"percent": func(share float64) string { return fmt.Sprintf("%.0f%%", 100*share) },
 		"share":   func(part, all uint64) float64 { return min(float64(part)/float64(max(all, 1)), 1) },
 		"rate": func(n float64) string {

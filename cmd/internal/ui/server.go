@@ -1,9 +1,10 @@
-// Package ui serves a read-only web UI for the volumes of one namespace. The page is plain HTML
+// Package ui serves a read-only web UI for a cluster, or the volumes of one namespace. The page is plain HTML
 // without scripts or external resources. Sidecars are queried only when the page is requested.
 package ui
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -17,6 +18,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/internal/plain"
@@ -40,6 +43,8 @@ type Standby struct{ Claim, Role, ActiveSite, Until, Lag, LocalCopy, Message str
 
 // Config configures a Server.
 type Config struct {
+	// Cluster, if set, replaces Sidecars and Namespace. Each namespace then has its page below the first one.
+	Cluster   Cluster
 	Sidecars  Sidecars
 	Namespace string // shown in the page heading
 	Listen    string // HOST:PORT
@@ -57,14 +62,11 @@ type Server struct {
 	templates *template.Template
 	http      *http.Server
 	serving   sync.WaitGroup
-
-	mu        sync.Mutex // guards the fields below; held while sidecars are queried
-	top       top.Top
-	last      overview
-	sampledAt time.Time
+	cluster   clusterCache
+	samplers  sync.Map // namespace to *sampler
 }
 
-//go:embed page.html page.css
+//go:embed page.html cluster.html page.css
 var files embed.FS
 
 // Open starts serving the web UI in the background until Close is called.
@@ -83,7 +85,7 @@ func Open(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("serve the web UI: %w; use a free HOST:PORT, or 127.0.0.1:0 for any free port", err)
 	}
 	s := &Server{cfg: cfg, path: "/" + strings.ToLower(rand.Text()), templates: templates}
-	s.URL, s.top.Sidecars = "http://"+l.Addr().String()+s.path, cfg.Sidecars
+	s.URL = "http://" + l.Addr().String() + s.path
 	s.http = &http.Server{Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: 10 * time.Second}
 	// Serve always returns an error, normally because of Close.
 	s.serving.Go(func() { _ = s.http.Serve(l) })
@@ -98,35 +100,67 @@ func (s *Server) Close() error {
 
 // view is the data for page.html: either the overview or one volume.
 type view struct {
-	Namespace, Jaeger string
-	Name              string // the requested volume; empty for the overview
-	Paused            bool
-	Problem           error
-	Overview          overview
-	Detail            *detail
-	Standbys          []Standby
+	Home, Namespace, Jaeger string
+	Name                    string // the requested volume; empty for the overview
+	Paused                  bool
+	Problem                 error
+	Overview                sample
+	Detail                  *detail
+	Standbys                []Standby
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(s.path)) != 1 {
+	secret, namespace, nested := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	switch {
+	case subtle.ConstantTimeCompare([]byte("/"+secret), []byte(s.path)) != 1,
+		nested && (s.cfg.Cluster == nil || len(validation.IsDNS1123Label(namespace)) > 0):
 		http.Error(w, "Open the full URL that remora printed. The URL changes at every start.", http.StatusNotFound)
-		return
+	case s.cfg.Cluster == nil || nested:
+		v := view{Home: s.path, Namespace: cmp.Or(namespace, s.cfg.Namespace), Jaeger: s.cfg.Jaeger, Name: r.FormValue("volume"),
+			Paused: r.URL.Query().Has("paused")}
+		code := s.fill(r.Context(), &v)
+		s.render(w, code, "page.html", v)
+	default:
+		s.serveCluster(w, r)
 	}
-	v := view{Namespace: s.cfg.Namespace, Jaeger: s.cfg.Jaeger, Name: r.FormValue("volume")}
-	v.Paused = r.URL.Query().Has("paused")
-	code := http.StatusOK
-	if v.Overview, v.Problem = s.sample(r.Context()); v.Problem != nil {
-		code = http.StatusBadGateway
+}
+
+// fill adds the data of a namespace to a view, and returns the HTTP status.
+func (s *Server) fill(ctx context.Context, v *view) int {
+	var from *sampler
+	if from, v.Problem = s.samplerOf(v.Namespace); v.Problem != nil {
+		return http.StatusBadGateway
+	}
+	if source, ok := from.sidecars.(Standbys); ok && v.Name == "" {
+		v.Standbys, _ = source.Standbys(ctx) // the user may lack the permission to list Volumes
+	}
+	if v.Overview, v.Problem = from.sample(ctx); v.Problem != nil {
+		return http.StatusBadGateway
 	} else if v.Name != "" {
-		if v.Detail, v.Problem = s.detail(r.Context(), v.Overview, v.Name); v.Problem != nil {
-			code = http.StatusNotFound
+		if v.Detail, v.Problem = from.detail(ctx, v.Overview, v.Name); v.Problem != nil {
+			return http.StatusNotFound
 		}
 	}
-	if source, ok := s.cfg.Sidecars.(Standbys); ok && v.Name == "" {
-		v.Standbys, _ = source.Standbys(r.Context()) // the user may lack the permission to list Volumes
+	return http.StatusOK
+}
+
+func (s *Server) samplerOf(namespace string) (_ *sampler, err error) {
+	known, found := s.samplers.Load(namespace)
+	if !found {
+		sidecars := s.cfg.Sidecars
+		if s.cfg.Cluster != nil {
+			if sidecars, err = s.cfg.Cluster.Sidecars(namespace); err != nil {
+				return nil, err
+			}
+		}
+		known, _ = s.samplers.LoadOrStore(namespace, &sampler{namespace: namespace, sidecars: sidecars, top: top.Top{Sidecars: sidecars}})
 	}
+	return known.(*sampler), nil
+}
+
+func (s *Server) render(w http.ResponseWriter, code int, page string, data any) {
 	var b bytes.Buffer
-	if err := s.templates.Execute(&b, v); err != nil {
+	if err := s.templates.ExecuteTemplate(&b, page, data); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}

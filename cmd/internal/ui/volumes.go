@@ -7,15 +7,15 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/remora-storage/remora/cmd/internal/top"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/telemetry"
 )
 
-// overview is one sample of all volumes. It is immutable once built.
-type overview struct {
+// sample is one reading of all volumes of a namespace. It is immutable once built.
+type sample struct {
 	Volumes    []volume // volumes with warnings first
 	Unanswered map[string]string
 	Warned     int
@@ -26,6 +26,7 @@ type overview struct {
 type volume struct {
 	status.Volume
 	Pod, Node   string
+	OtherPods   int // that share the volume
 	Now         top.Volume
 	PerSecond   float64
 	ReplicaRows []replica
@@ -47,7 +48,18 @@ const (
 	longestInterval  = 15 * time.Second
 )
 
-func (s *Server) sample(ctx context.Context) (overview, error) {
+// sampler queries the sidecars of one namespace.
+type sampler struct {
+	namespace string
+	sidecars  Sidecars
+
+	mu        sync.Mutex // guards the fields below; held while sidecars are queried
+	top       top.Top
+	last      sample
+	sampledAt time.Time
+}
+
+func (s *sampler) sample(ctx context.Context) (sample, error) {
 	// Other clients share this sample, so one client must not cancel it. Each request has its own
 	// timeout.
 	ctx = context.WithoutCancel(ctx)
@@ -57,24 +69,24 @@ func (s *Server) sample(ctx context.Context) (overview, error) {
 		return s.last, nil
 	} else if age > longestInterval {
 		if _, err := s.top.Sample(ctx); err != nil {
-			return overview{}, err
+			return sample{}, err
 		}
 		time.Sleep(shortestInterval)
 	}
 	now, err := s.top.Sample(ctx)
 	if err != nil {
-		return overview{}, err
+		return sample{}, err
 	}
-	report, err := s.cfg.Sidecars.Status(ctx)
+	report, err := s.sidecars.Status(ctx)
 	if err != nil {
-		return overview{}, err
+		return sample{}, err
 	}
-	s.last, s.sampledAt = newOverview(report, now), time.Now()
+	s.last, s.sampledAt = newSample(report, now), time.Now()
 	return s.last, nil
 }
 
-func newOverview(report status.Report, now top.Report) overview {
-	o, hosted := overview{Unanswered: now.Unanswered}, map[string]status.Hosted{}
+func newSample(report status.Report, now top.Report) sample {
+	o, hosted := sample{Unanswered: now.Unanswered}, map[string]status.Hosted{}
 	for _, p := range report.Pods {
 		for _, h := range p.Hosted {
 			hosted[h.ID] = h
@@ -82,12 +94,26 @@ func newOverview(report status.Report, now top.Report) overview {
 	}
 	for _, p := range report.Pods {
 		for _, st := range p.Volumes {
-			v := volume{Volume: st, Pod: p.Name, Node: p.Node}
-			if i := slices.IndexFunc(now.Volumes, func(n top.Volume) bool { return n.Volume == st.Volume }); i >= 0 {
-				v.Now = now.Volumes[i]
+			if i := slices.IndexFunc(o.Volumes, func(v volume) bool { return v.Volume.Volume == st.Volume }); i >= 0 {
+				o.Volumes[i].OtherPods++
+				continue
 			}
-			for _, op := range v.Now.Ops {
-				v.PerSecond += op.PerSecond
+			v := volume{Volume: st, Pod: p.Name, Node: p.Node}
+			for _, n := range now.Volumes {
+				if n.Volume != st.Volume {
+					continue
+				}
+				var perSecond float64
+				for _, op := range n.Ops {
+					perSecond += op.PerSecond
+				}
+				if v.Now.Volume == "" || perSecond > v.PerSecond { // show the details of a busy pod
+					v.Now = n
+				}
+				v.PerSecond += perSecond
+			}
+			if v.Now.Pod != "" && v.Now.Pod != p.Name {
+				v.Pod, v.Node = v.Now.Pod, ""
 			}
 			v.addReplicaRows(hosted)
 			v.addWarnings()
@@ -141,7 +167,7 @@ func (v *volume) addWarnings() {
 // detail is a volume with the additional data that only its own page shows.
 type detail struct {
 	volume
-	Slowest                          []telemetry.Request
+	Slowest, SlowestOfDay            []top.Request
 	Snapshots                        []snapshot // newest first
 	SlowestProblem, SnapshotsProblem error
 }
@@ -157,20 +183,27 @@ type snapshot struct {
 
 const slowestShown = 6
 
-func (s *Server) detail(ctx context.Context, o overview, name string) (*detail, error) {
+func (s *sampler) detail(ctx context.Context, o sample, name string) (*detail, error) {
 	i := slices.IndexFunc(o.Volumes, func(v volume) bool { return v.Volume.Volume == name })
 	if i < 0 {
-		return nil, fmt.Errorf("no pod of namespace %s serves a volume %s", s.cfg.Namespace, name)
+		return nil, fmt.Errorf("no pod of namespace %s serves a volume %s", s.namespace, name)
 	}
 	d := &detail{volume: o.Volumes[i]}
 	get := func(path string, to any) error {
-		b, err := s.cfg.Sidecars.Get(ctx, d.Pod, path+"volume="+url.QueryEscape(name))
+		b, err := s.sidecars.Get(ctx, d.Pod, path+"volume="+url.QueryEscape(name))
 		if err != nil {
 			return err
 		}
 		return json.Unmarshal(b, to)
 	}
 	d.SlowestProblem = get(fmt.Sprintf("/traces?last=1m&slowest=%d&", slowestShown), &d.Slowest)
+	_ = get(fmt.Sprintf("/traces?last=24h&slowest=%d&", slowestShown), &d.SlowestOfDay) // an older sidecar keeps only a minute
+	for _, requests := range [][]top.Request{d.Slowest, d.SlowestOfDay} {
+		for i := range requests {
+			requests[i].Pod = d.Pod
+		}
+		top.NameFiles(ctx, s.sidecars, requests)
+	}
 	d.SnapshotsProblem = get("/snapshots?", &d.Snapshots)
 	slices.Reverse(d.Snapshots)
 	return d, nil

@@ -70,6 +70,10 @@ tests:
   input_series:
   - {series: 'remora_volume_copies{volume="bad"}', values: 2x6}
   - {series: 'remora_volume_copies{volume="good"}', values: 3x6}
+  - {series: 'remora_volume_desired_copies{volume="bad"}', values: 3x6}
+  - {series: 'remora_volume_copies{volume="reduced"}', values: 1x6}
+  - {series: 'remora_volume_desired_copies{volume="reduced"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="reduced",replica="a"}', values: 1x6}
   - {series: 'remora_replica_in_sync{volume="bad",replica="a"}', values: 1x6}
   - {series: 'remora_replica_in_sync{volume="good",replica="a"}', values: 1x6}
   - {series: 'remora_replica_in_sync{volume="bad",replica="b"}', values: 1x6}
@@ -303,3 +307,33 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, volume: bad}
       exp_annotations: {summary: "The newest snapshot of volume bad cannot be restored completely. For the fix, run kubectl remora doctor."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_node_data_disk_available_bytes{pod="bad",path="/a"}', values: 1e10-1e7x60}
+  - {series: 'remora_node_data_disk_available_bytes{pod="good",path="/a"}', values: 1e10-1e6x60}
+  - {series: 'remora_node_data_disk_committed_bytes{pod="bad",path="/a"}', values: 1x60}
+  - {series: 'remora_node_data_disk_committed_bytes{pod="good",path="/a"}', values: 1x60}
+  alert_rule_test:
+  - alertname: RemoraDiskFillingUp
+    eval_time: 40m
+    exp_alerts:
+    - exp_labels: {severity: warning, pod: bad, path: /a}
+      exp_annotations: {summary: "The disk /a of node plugin bad is full, or will be within a day. Run kubectl remora capacity."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_node_data_disk_usable', values: 1x20}
+  - {series: 'remora_controller_leader', values: 1x9 0x9}
+  - {series: 'up{job="remora-webhook"}', values: 1x9 0x9}
+  alert_rule_test:
+  - {alertname: RemoraControllerDown, eval_time: 9m}
+  - {alertname: RemoraWebhookDown, eval_time: 9m}
+  - alertname: RemoraControllerDown
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: critical}
+      exp_annotations: {summary: "No controller is the leader, so new volumes and failovers wait. Run kubectl remora doctor."}
+  - alertname: RemoraWebhookDown
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: critical}
+      exp_annotations: {summary: "No webhook pod responds, so pods with volumes cannot be created. Run kubectl remora doctor."}

@@ -24,9 +24,9 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/remora-storage/remora/internal/cluster/controller/internal/settings"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/tenants"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/controller/settings"
 	"github.com/remora-storage/remora/internal/cluster/controller/snapshots"
 	"github.com/remora-storage/remora/internal/cluster/internal/budget"
 	"github.com/remora-storage/remora/internal/cluster/internal/delivery"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/claims"
-	"github.com/remora-storage/remora/internal/cluster/controller/internal/settings"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/controller/settings"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 

@@ -208,3 +208,13 @@ func Pointers[T any](items []T) []*T {
 	}
 	return all
 }
+
+// ReadClaims adds the claims and the classes to a State.
+func ReadClaims(ctx context.Context, from client.Reader, s *rules.State) (*claims.State, error) {
+	o := &waiting.Objects{State: &claims.State{State: s, OwnNamespace: s.System()}}
+	if err := cmp.Or(readClaims(ctx, from, o), readVolumeClasses(ctx, from, o)); err != nil {
+		return nil, err
+	}
+	o.Link()
+	return o.State, nil
+}

@@ -340,7 +340,7 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 	if v.Class == o.Spec.Class || v.Class == spec.DefaultClass || v.Class == spec.ReplicatedClass {
 		return
 	}
-	ad.events.podEvent(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but reclaim, keepFor, nodeSelector, limits and "+
+	ad.events.podEvent(id, true, "VolumeClassDiffers", fmt.Sprintf("the pod names class %s, but snapshots, reclaim, keepFor, nodeSelector, limits and "+
 		"failover of Volume %s still follow class %s; fix: kubectl patch volumes.remora.dev %[2]s -n %[4]s --type=merge "+
 		`-p '{"spec":{"class":%[1]q}}'`, v.Class, o.Name, o.Spec.Class, o.Namespace))
 }

@@ -49,6 +49,7 @@ spec:
       expr: |
         sum by (namespace, volume) (remora_replica_in_sync)
         < 3 + 2 * (max by (namespace, volume) (remora_volume_copies) > bool 3)
+        unless max by (namespace, volume) (remora_volume_desired_copies) == 1
       for: 5m
       labels: {severity: warning}
       annotations:
@@ -148,6 +149,27 @@ spec:
       labels: {severity: warning}
       annotations:
         summary: The disk {{ $labels.path }} of node plugin {{ $labels.pod }} is unusable. For the cause, run kubectl remora doctor.
+    - alert: RemoraDiskFillingUp
+      expr: |
+        (remora_node_data_disk_available_bytes < 2^30 or predict_linear(remora_node_data_disk_available_bytes[6h], 86400) < 0)
+        and remora_node_data_disk_committed_bytes > 0
+      for: 30m
+      labels: {severity: warning}
+      annotations:
+        summary: The disk {{ $labels.path }} of node plugin {{ $labels.pod }} is full, or will be within a day. Run kubectl remora capacity.
+    - alert: RemoraControllerDown
+      # Privileged mode has neither a controller nor node plugins.
+      expr: absent(remora_controller_leader == 1) and on () count(remora_node_data_disk_usable)
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: No controller is the leader, so new volumes and failovers wait. Run kubectl remora doctor.
+    - alert: RemoraWebhookDown
+      expr: absent(up{job="remora-webhook"} == 1)
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: No webhook pod responds, so pods with volumes cannot be created. Run kubectl remora doctor.
     - alert: RemoraVolumesMisplaced
       expr: max by (reason) (remora_controller_misplaced_volumes) > 0
       for: 1h

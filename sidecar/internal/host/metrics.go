@@ -30,6 +30,8 @@ var (
 		"Bytes of log records that a witness retains for replicas that may still need them.")
 	volumeCopies = prometheus.NewDesc("remora_volume_copies",
 		"Replicas of the volume that the Volume object does not mark as lost.", []string{"volume"}, nil)
+	volumeDesired = prometheus.NewDesc("remora_volume_desired_copies",
+		"Replicas that the volume should have.", []string{"volume"}, nil)
 	replicaRoom = describeReplica("room_bytes",
 		"Free space that volumes can still use on the replica's disk. Applications get ENOSPC when the pod's "+
 			"disk is full, or when a majority of the replicas' disks are full.")
@@ -55,7 +57,7 @@ var (
 func (*Reporter) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		replicaBad, replicaHealed, replicaUnhealed, replicaScrubbed, replicaFilled, replicaAbsent, replicaRoom,
-		replicaReplaced, replicasGivenUp, replicaKept, volumeCopies,
+		replicaReplaced, replicasGivenUp, replicaKept, volumeCopies, volumeDesired,
 		replicaInSync, replicaBehind, replicaLeads, replicaRetained, replicaUnreleased, replicaFailedLinks, replicaSlowDisks,
 	} {
 		ch <- d
@@ -68,10 +70,11 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 	for volume, n := range rep.losses.counts() {
 		ch <- prometheus.MustNewConstMetric(replicasGivenUp, prometheus.CounterValue, float64(n), volume)
 	}
-	copies := map[string]int{}
+	copies, desired := map[string]int{}, map[string]int{}
 	defer func() {
 		for volume, n := range copies {
 			ch <- prometheus.MustNewConstMetric(volumeCopies, prometheus.GaugeValue, float64(n), volume)
+			ch <- prometheus.MustNewConstMetric(volumeDesired, prometheus.GaugeValue, float64(desired[volume]), volume)
 		}
 	}()
 	for _, r := range rep.withPeers() {
@@ -83,7 +86,7 @@ func (rep *Reporter) Collect(ch chan<- prometheus.Metric) {
 			continue
 		}
 		if o, ok := rep.volumes.get(r.volume); ok {
-			copies[r.volume] = o.LiveReplicas()
+			copies[r.volume], desired[r.volume] = o.LiveReplicas(), o.DesiredReplicas()
 		}
 		if r.witness {
 			ch <- prometheus.MustNewConstMetric(replicaKept, prometheus.GaugeValue, float64(g.Member().Kept), r.volume, r.id.String())

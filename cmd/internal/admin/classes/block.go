@@ -31,8 +31,7 @@ func AllowBlock(ctx context.Context, c *admin.Cluster, name string, namespaces [
 	builtIn, isBuiltIn := spec.BuiltIn()[name]
 	missing := apierrors.IsNotFound(err)
 	if missing && !isBuiltIn {
-		return fmt.Errorf("there is no VolumeClass %q; allowed: %s, and those that kubectl get volumeclasses lists",
-			name, strings.Join(spec.BuiltIn().Names(), ", "))
+		return unknownClass(name)
 	} else if err != nil && !missing {
 		return err
 	} else if missing && builtIn.Witness {
@@ -71,4 +70,9 @@ func AllowExistingBlock(ctx context.Context, c *admin.Cluster) error {
 		errs = append(errs, AllowBlock(ctx, c, class, users[class]))
 	}
 	return errors.Join(errs...)
+}
+
+func unknownClass(name string) error {
+	return fmt.Errorf("there is no VolumeClass %q; allowed: %s, and those that kubectl get volumeclasses lists",
+		name, strings.Join(spec.BuiltIn().Names(), ", "))
 }

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/cluster/node/ledger"
@@ -70,6 +71,7 @@ type Disk struct {
 	space Space           // as of the last probe
 	other int64           // bytes of the files that are not in disk directories; see followOtherFiles
 	full  map[string]bool // the tenants that have used up their share
+	past  growth
 }
 
 // New returns a Set. It accesses no disk but the data directory.
@@ -214,6 +216,11 @@ func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 			space := s.measure(d)
 			r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
 			r.Capacity = s.capacity(d, space, loads[d.ID])
+			if space.Total > 0 {
+				d.mu.Lock()
+				r.Growth = d.past.observe(time.Now(), r.Used)
+				d.mu.Unlock()
+			}
 		}
 		all = append(all, r)
 	}

@@ -143,6 +143,7 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 	differs := func(field string, value, inEffect any) {
 		c.notApplied(pod, ofClass(wanted.Class, field, value),
 			fmt.Sprintf("%s opened %s with %s: %v", server, volume, field, inEffect), replacePod)
+		c.drifted(wanted.Class, fmt.Sprintf("%s: %v", field, value), "")
 	}
 	if has.SyncWrites != want.SyncWrites {
 		differs("durability", want.Durability(), has.Durability())
@@ -170,10 +171,12 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 	if want.Bucket && !has.Bucket {
 		c.notApplied(pod, "the bucket of VolumeClass "+wanted.Class,
 			"the pod's sidecar opened "+volume+" without a bucket, so it cannot store snapshots or evict data", replacePod)
+		c.drifted(wanted.Class, "bucket", "")
 	}
 	if has.Trace != want.Trace {
 		c.notApplied(pod, "the trace setting of "+volume,
 			"the annotation or VolumeClass "+wanted.Class+" changed after the pod was created", replacePod)
+		c.drifted(wanted.Class, "trace", "")
 	}
 }
 
@@ -195,6 +198,12 @@ func (c *check) resources(pod *corev1.Pod, classes []string) {
 		if request.Cmp(sidecar.Resources.Requests[name]) > 0 || limited && !limit.Equal(sidecar.Resources.Limits[name]) {
 			c.notApplied(pod, fmt.Sprintf("the %s setting in sidecar.resources of the pod's VolumeClass", name),
 				"the pod is older than that setting or than its claim", replacePod)
+			if i := slices.IndexFunc(classes, func(class string) bool {
+				own := c.VolumeClasses[class].Resources
+				return own.Requests.Name(name, "").Equal(request) || limited && own.Limits.Name(name, "").Equal(limit)
+			}); i >= 0 {
+				c.drifted(classes[i], "sidecar.resources", "")
+			}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -28,6 +29,7 @@ func (c *check) volume(o *v1alpha1.VolumeObject) {
 		c.bucket(o, class)
 	}
 	c.diskTags(o, class)
+	c.otherClass(o)
 	if class.CheckNamespace(o.Namespace) != nil {
 		c.notApplied(o, ofClass(class.Name, "namespaces", class.Namespaces), "it restricts only new volumes",
 			"add "+o.Namespace+" to the list, or give this Volume and its workload another class")
@@ -61,15 +63,36 @@ func (c *check) replicas(o *v1alpha1.VolumeObject, class spec.Class) {
 	if has >= class.Replicas || o.Spec.ReadOnly {
 		return
 	}
-	fix := copyFiles
-	switch patch := fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p ", o.Namespace, o.Name); {
+	fix, patch := copyFiles, ""
+	switch {
 	case class.Witness:
-		fix = patch + `'{"spec":{"replicas":2,"witness":true}}'`
+		patch = `{"spec":{"replicas":2,"witness":true}}`
 	case !o.Spec.Witness:
-		fix = patch + fmt.Sprintf(`'{"spec":{"replicas":%d}}'`, class.Replicas)
+		patch = fmt.Sprintf(`{"spec":{"replicas":%d}}`, class.Replicas)
+	}
+	if patch != "" {
+		fix = fmt.Sprintf("kubectl -n %s patch volumes.remora.dev %s --type=merge -p '%s'", o.Namespace, o.Name, patch)
 	}
 	c.notApplied(o, ofClass(class.Name, "replicas", class.Replicas),
 		fmt.Sprintf("it applies only to new volumes, and this volume has %d", has), fix)
+	if patch != "" {
+		c.drifted(class.Name, fmt.Sprint("replicas: ", class.Replicas), patch)
+	}
+}
+
+// otherClass warns of an annotated volume whose pod names another class than it has.
+func (c *check) otherClass(o *v1alpha1.VolumeObject) {
+	pod := c.Owner(o)
+	if pod == nil || o.Spec.Claim != "" {
+		return
+	}
+	named := pod.Annotations[spec.Volume{Name: o.Labels[spec.Domain+"/volume"]}.Setting(spec.AttrClass)]
+	if class, known := c.VolumeClasses[named]; known && named != o.Spec.Class && slices.Contains(spec.ClassesOf(pod), named) &&
+		class.CheckNamespace(o.Namespace) == nil {
+		c.notApplied(o, "VolumeClass "+named+", which pod "+pod.Name+" names,", "the volume's snapshot schedule, retention and placement "+
+			"follow its spec.class "+o.Spec.Class, "an administrator runs kubectl remora class apply "+named+" -n "+o.Namespace)
+		c.drifted(named, "class: "+named, fmt.Sprintf(`{"spec":{"class":%q}}`, named))
+	}
 }
 
 func (c *check) limits(o *v1alpha1.VolumeObject, class spec.Class) {

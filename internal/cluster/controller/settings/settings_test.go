@@ -223,3 +223,24 @@ func TestSettingsOfASharedVolume(t *testing.T) {
 	require.Contains(t, events, "a keeper opened claim www with durability: fsync")
 	require.Contains(t, events, "it selects volumes of VolumeClass claimed, which has no bucket")
 }
+
+func TestOneChangeOfAClassIsOneEvent(t *testing.T) {
+	w := newWorld(t)
+	for i := range 200 {
+		w.addPod(fmt.Sprint("many-", i), "many")
+	}
+	class("many", func(c *spec.Class) { c.Replicas = 5 })(w)
+	events := w.events(t)
+	require.Len(t, events, 1)
+	require.Regexp(t, `^many SettingNotApplied: .*kubectl remora class apply many`, events[0])
+	drifts := Drifts(&w.State)
+	require.Len(t, drifts, 200)
+	require.Equal(t, Drift{Class: "many", Setting: "replicas: 5", Object: drifts[0].Object, Patch: `{"spec":{"replicas":5}}`}, drifts[0])
+}
+
+func TestAPodNamesAnotherClass(t *testing.T) {
+	w := newWorld(t)
+	w.Volumes[0].Spec.Class = "claimed"
+	require.Regexp(t, `data-db-0 .* snapshot schedule.* class apply files`, w.events(t))
+	require.JSONEq(t, `{"spec":{"class":"files"}}`, Drifts(&w.State)[0].Patch)
+}

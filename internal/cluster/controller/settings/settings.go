@@ -7,6 +7,7 @@
 //	volumes.go    what a Volume fixed when it was created, or cannot do at all
 //	claims.go     StorageClass parameters and claim annotations that a bound claim ignores
 //	schedules.go  schedules that cannot store a snapshot
+//	drift.go      the differences that kubectl remora class apply removes
 package settings
 
 import (
@@ -58,7 +59,7 @@ func (k *Checker) Due(now time.Time) bool { return now.Sub(k.checkedAt) >= Inter
 // Check returns the events to record. It does not modify the State.
 func (k *Checker) Check(s *State) (confirmed []rules.Action) {
 	found := map[finding]bool{}
-	for _, a := range differences(s) {
+	for _, a := range examine(s).events() {
 		f := finding{a.Object.GetUID(), a.Message}
 		found[f] = true
 		if k.found[f] {
@@ -69,16 +70,18 @@ func (k *Checker) Check(s *State) (confirmed []rules.Action) {
 	return confirmed
 }
 
-// check holds the state of one call of differences.
+// check holds the state of one call of examine.
 type check struct {
 	*State
 	claims  map[string]*corev1.PersistentVolumeClaim // by namespace/name
 	actions []rules.Action
+	drifts  []Drift
+	driftOf map[int]string // the class of each action that is about a Drift, by its index
 }
 
-// differences returns an event for each setting that is not in effect now.
-func differences(s *State) []rules.Action {
-	c := &check{State: s, claims: make(map[string]*corev1.PersistentVolumeClaim, len(s.Claims))}
+// examine finds the settings that are not in effect now.
+func examine(s *State) *check {
+	c := &check{State: s, driftOf: map[int]string{}, claims: make(map[string]*corev1.PersistentVolumeClaim, len(s.Claims))}
 	for _, claim := range s.Claims {
 		c.claims[claim.Namespace+"/"+claim.Name] = claim
 	}
@@ -93,7 +96,7 @@ func differences(s *State) []rules.Action {
 	}
 	c.boundClaims()
 	c.schedules()
-	return c.actions
+	return c
 }
 
 func (c *check) warn(o rules.Object, reason, format string, args ...any) {
