@@ -23,7 +23,9 @@ func writeBundle(ctx context.Context, in *admin.Cluster, name string, findings [
 		return errors.Join(fmt.Errorf("write %s: %w", name, err), os.Remove(name))
 	}
 	plain.Fprintf(notes, "wrote %s; it shows the names and labels of objects, and the addresses of nodes and buckets\n", name)
-	if len(missing) > 0 {
+	if len(missing) > 0 && in.IsTenant(ctx) {
+		plain.Fprintf(notes, "missing.txt in the archive lists the parts that your role cannot read (%d)\n", len(missing))
+	} else if len(missing) > 0 {
 		plain.Fprintf(notes, "missing.txt in the archive lists the parts that could not be read (%d), such as %s\n", len(missing), missing[0])
 	}
 	return nil

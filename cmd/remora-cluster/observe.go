@@ -54,6 +54,9 @@ func (t *clusterTarget) Open(ctx context.Context) (observe.Sidecars, string, err
 	if err == nil {
 		_, err = s.Pods(ctx)
 	}
+	if err == nil {
+		err = cluster.CheckPortForward(ctx)
+	}
 	return s, cluster.Namespace, err
 }
 

@@ -62,6 +62,7 @@ func TestCommandsOfTenants(t *testing.T) {
 		in.inSync("data-db-0", 3)
 		in.mustRemora("snapshot", "create", "data-db-0", "--name=first")
 	}
+	class := system.storageClass("backed", "volumeBindingMode: WaitForFirstConsumer, parameters: {class: "+system.name+"}")
 	const view, edit, administrator = 0, 1, 3
 	roles := []string{"view", "edit", "admin"}
 	commands := map[string]int{ // the first role that may run each
@@ -70,11 +71,11 @@ func TestCommandsOfTenants(t *testing.T) {
 		"snapshot list": view, "snapshot show data-db-0@first": view, "snapshot coverage": view, "snapshot move": view,
 		"verify data-db-0": edit, "grow data-db-0 9Gi": edit, "top --once": edit, "trace --once": edit, "warm data-db-0": edit,
 		"trace rule data-db-0 slow": edit, "snapshot create data-db-0 --name=ROLE": edit, "snapshot delete data-db-0@ROLE": edit,
-		"snapshot diff data-db-0@first data-db-0@first": edit, "restore data-db-0@first --to a-ROLE": edit,
-		"snapshot restore data-db-0@first --to b-ROLE": edit,
-		"snapshot revert data-db-0@missing":            edit, "claim missing": edit, "standby promote missing": edit,
+		"snapshot diff data-db-0@first data-db-0@first": edit, "restore data-db-0@first --to a-ROLE --storage-class " + class: edit,
+		"snapshot restore data-db-0@first --to b-ROLE --storage-class " + class: edit,
+		"snapshot revert data-db-0@missing":                                     edit, "claim missing": edit, "standby promote missing": edit,
 		"standby demote missing": edit, "standby forget missing --discard": edit, "ui --listen=missing": edit,
-		"adopt": administrator, "accept-loss data-db-0 --keep n1": administrator, "drain-check n1": administrator,
+		"adopt": administrator, "accept-loss data-db-0 --accept-data-loss": administrator, "drain-check n1": administrator,
 		"evacuate n1": administrator, "move data-db-0 --from n1 --to n2": administrator, "rebalance --dry-run": administrator,
 		"selftest": administrator, "migrate missing --to remora": administrator, "class allow-block replicated x": administrator,
 	}
@@ -90,7 +91,7 @@ func TestCommandsOfTenants(t *testing.T) {
 				what := fmt.Sprintf("%s runs %q in %s: %v\n%s", role, command, namespace, err, out)
 				assert.NotRegexp(t, `(?i)forbidden|cannot \w+ resource`, out, what)
 				assert.NotContains(t, out, other.object("data-db-0").ID(), what)
-				if namespace == s.name && rank >= commands[command] {
+				if namespace == s.name && rank >= commands[command] || command == "snapshot move" { // which shows only classes
 					assert.NotContains(t, out, "you may not", what)
 					assert.NotContains(t, out, other.name, what)
 					assert.True(t, err == nil || strings.Contains(command, "missing"), what)

@@ -2,7 +2,9 @@ package admin
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	authorizationv1 "k8s.io/api/authorization/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 
@@ -63,4 +66,15 @@ func explainDenial(verb, resource, namespace string) string {
 	}
 	return fmt.Sprintf("you may not %s %s in namespace %s; fix: name your own namespace with -n, or ask for the role edit in %[3]s",
 		verb, resource, namespace)
+}
+
+// CheckPortForward returns an error if the API server confirms that the user cannot reach the namespace's sidecars.
+func (c *Cluster) CheckPortForward(ctx context.Context) error {
+	review, err := c.pods.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, &authorizationv1.SelfSubjectAccessReview{
+		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &authorizationv1.ResourceAttributes{
+			Namespace: c.Namespace, Verb: "create", Resource: "pods", Subresource: "portforward"}}}, metav1.CreateOptions{})
+	if err == nil && !review.Status.Allowed {
+		return errors.New(explainDenial("create", "pods/portforward", c.Namespace))
+	}
+	return nil
 }
