@@ -17,7 +17,7 @@ OTLP_PORT ?= 4318
 # URL of an existing bucket to use instead of the local one that `make dev` starts. The bucket tests
 # use it too.
 BUCKET ?=
-# Additional packages for `make build`. The former path of e2e/gateway is accepted, too.
+# Additional packages for `make build`.
 ALSO ?=
 # `make test`: the packages, and flags for go test (RUN='-run TestX -count=1'). If RUN is set, long
 # tests are not skipped.
@@ -129,7 +129,7 @@ help: ## list the targets
 
 build: ## build bin/remora and bin/remora-cluster (the Kubernetes components, also linked as bin/kubectl-remora)
 	@hack/scripts/need build
-	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO:./tiering/bucket/gateway/%=./e2e/gateway/%)
+	CGO_ENABLED=0 go build -trimpath -ldflags "$(STAMP)" -o bin/ ./cmd/remora ./cmd/remora-cluster $(ALSO)
 	@ln -sf remora-cluster bin/kubectl-remora
 
 dev: ## run an annotated StatefulSet and an S3 bucket locally, without Kubernetes (DIR=, F=, BUCKET=URL of an existing bucket); Ctrl-C stops it
@@ -137,7 +137,7 @@ dev: ## run an annotated StatefulSet and an S3 bucket locally, without Kubernete
 	@$(MAKE) build ALSO=$(if $(BUCKET),,./e2e/gateway/with-bucket)
 	exec $(if $(BUCKET),,bin/with-bucket --own $(DIR)/bucket) bin/remora dev --dir $(DIR) --ui $(UI) $(FLAGS) --bucket $(or $(BUCKET),BUCKET) $(foreach f,$(F),-f $(f))
 
-.PHONY: traces test-traces
+.PHONY: traces test-traces test-browser
 traces: ## run make dev and export its spans to a local Jaeger; the first run builds Jaeger, which takes minutes
 	@hack/scripts/need dev
 	@exec hack/scripts/with-jaeger $(JAEGER_PORT) $(OTLP_PORT) $(MAKE) dev \
@@ -146,6 +146,10 @@ traces: ## run make dev and export its spans to a local Jaeger; the first run bu
 test-traces: ## test tracing with Jaeger: seven causes of latency, span overhead, failing collectors; needs an idle machine (RUN='-run TestTracesCost')
 	@hack/scripts/need test-traces
 	go test -tags traces ./e2e -count=1 -v -timeout 2h $(or $(RUN),-run '^TestTraces')
+
+test-browser: ## load each view of the web page in Chromium (ARGS='-screenshots /var/tmp')
+	@hack/scripts/need test-browser
+	go test -tags browser ./cmd/internal/ui -count=1 -run '^TestBrowser$$' -args $(ARGS)
 
 # $(call gotest,NAME,PACKAGES,RACE,FLAGS) runs tests, and writes the results to bin/NAME.json.
 # Many tests wait, so there is one more package at a time than there are CPUs. `make check` runs vet.
@@ -209,7 +213,7 @@ test-race: ## run the short tests of the data path with the race detector (TURN=
 # The parts of `make test-nightly`. The nightly workflow runs each one in its own job.
 NIGHTLY := nightly-race nightly-replication nightly-sim nightly-sim-cluster nightly-tiering crash planted powercut fsx storm \
 	replication block fuzz stores conformance nightly-chaos $(addprefix nightly-e2e-,$(shell seq $(SHARDS))) e2e-cgroup2 \
-	e2e-strict e2e-ipv6 e2e-oldest e2e-release age test-traces realwork kernels vet
+	e2e-strict e2e-ipv6 e2e-oldest e2e-release age test-traces test-browser realwork kernels vet
 .PHONY: nightly-parts $(filter-out nightly-e2e-%,$(NIGHTLY))
 
 test-nightly: ## run everything that CI runs only in part: all cluster tests, chaos, object stores, and the randomized tests at full size; takes many hours

@@ -14,3 +14,18 @@ spec:
               kubernetes.io/metadata.name: remora-system
       ports:
         - {protocol: TCP, port: 9442}
+    # Spans go to a collector, which the sidecar finds by DNS. Adapt these two rules to your cluster.
+    - to:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: tracing
+      ports:
+        - {protocol: TCP, port: 4317}
+        - {protocol: TCP, port: 4318}
+    - to:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: kube-system
+      ports:
+        - {protocol: UDP, port: 53}
+        - {protocol: TCP, port: 53}

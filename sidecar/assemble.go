@@ -200,6 +200,10 @@ func newRecorder(cfg Config) (*telemetry.Recorder, error) {
 	t.Resource["service.instance.id"] = cmp.Or(t.Resource["service.instance.id"], cfg.PodUID, cfg.Pod)
 	maps.Copy(t.Resource, map[string]string{
 		"k8s.pod.name": cfg.Pod, "k8s.namespace.name": cfg.Namespace, "k8s.node.name": cfg.Node, "k8s.pod.uid": cfg.PodUID})
+	switch kind, name, _ := strings.Cut(t.Workload, "/"); kind {
+	case "DaemonSet", "Deployment", "Job", "ReplicaSet", "StatefulSet": // OpenTelemetry names no other kinds
+		t.Resource["k8s."+strings.ToLower(kind)+".name"] = name
+	}
 	r, err := telemetry.New(t)
 	if err != nil && t.Endpoint != "" {
 		cfg.Logger.Error("cannot set up the span exporter; continuing without exporting traces", "err", err)

@@ -15,7 +15,7 @@ import (
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 // listen serves the sidecar's HTTP API, including /readyz, /status and /metrics, until stop is
@@ -169,11 +169,11 @@ func (s *sidecar) warm(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(status.Warming{Error: refusal}) // the client may have disconnected
 }
 
-// diffSnapshots serves POST /snapshots/diff?volume=NAME&from=A&to=B; see browse.WriteChanges.
+// diffSnapshots serves POST /snapshots/diff?volume=NAME&from=A&to=B; see change.Write.
 func (s *sidecar) diffSnapshots(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	name := r.FormValue("volume")
-	_ = browse.WriteChanges(w, func(report func(browse.Change) error) error { // the client may have disconnected
+	_ = change.Write(w, func(report func(change.Change) error) error { // the client may have disconnected
 		for _, v := range s.volumes {
 			if st := v.status(); st.Volume == name && st.State == status.Mounted {
 				return v.backup.DiffSnapshots(r.Context(), r.FormValue("from"), r.FormValue("to"), report)

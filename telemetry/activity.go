@@ -53,10 +53,7 @@ func (v *VolumeRecorder) activity() Activity {
 		Volume: v.name, Uptime: time.Duration(now - v.began), InFlight: v.inFlight(), Ops: map[string]Buckets{},
 		Errors: map[string]uint64{}, WaitedFor: map[string]time.Duration{}, Peers: map[string]PeerActivity{},
 		Rule: v.sampling.Load().String(), Stalled: v.r.stalls.stalled(), Directories: directories,
-		History: v.recentSteps(), Throttled: int(v.r.throttled.Load()),
-	}
-	if claim := v.claim.Load(); claim != nil {
-		a.Claim = *claim
+		History: v.recentSteps(), Throttled: int(v.r.throttled.Load()), Claim: v.claimName(),
 	}
 	for op := range numOps {
 		m := &v.ops[op]

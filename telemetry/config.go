@@ -32,6 +32,7 @@ const (
 type Config struct {
 	Service  string            // service.name of every span
 	Resource map[string]string // extra resource attributes, such as k8s.pod.name
+	Workload string            // KIND/NAME of what has created the pod; may be empty
 
 	// Build holds the labels of remora_build_info. Its "version" entry is also the service.version
 	// of every span.

@@ -120,7 +120,7 @@ func (e *exporter) exportOne(ctx context.Context) bool {
 	if len(b.records) == 0 {
 		return false
 	}
-	b.volumes = e.r.volumeNames(b.volumes)
+	b.volumes, b.claims = e.r.volumeNames(b.volumes), e.r.claimNames(b.claims)
 	b.notes = e.r.takeNotes(b.records)
 	b.skew, b.clients = e.r.skew(), &e.r.clients
 	e.payload = e.sink.encode(e.payload[:0], b)

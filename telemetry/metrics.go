@@ -99,6 +99,10 @@ var (
 	commitErrors  = describe("remora_commit_errors_total",
 		"Failed group commits. Always 0, because a failed disk sync stops the replica and its process exits.", "volume")
 
+	volumeInfo = describe("remora_volume_info",
+		"Always 1. Join other series with it on the label volume to get the claim, and the KIND/NAME of the pod's workload.",
+		"volume", "persistentvolumeclaim", "workload")
+
 	requestWait = describe("remora_fuse_wait_seconds_total",
 		"Total FUSE request time. The whole duration of a request is attributed to the cause of its longest wait.",
 		"volume", "op", "waited_for")
@@ -140,7 +144,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{requestDuration, requestBytes, requestErrors, commitDuration, commitRecords,
 		commitBytes, commitErrors, spansCreated, spansExported, spansSampledOut, spansDropped, queuedRequests, lastExport,
 		requestWait, requestsInFlight, oldestRequest, replicateDuration, peerSync, fetchDuration, fetchBytes,
-		directoryDuration, directorySize, cpuStall} {
+		directoryDuration, directorySize, cpuStall, volumeInfo} {
 		ch <- d
 	}
 }
@@ -168,6 +172,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (v *VolumeRecorder) collect(ch chan<- prometheus.Metric) {
+	ch <- prometheus.MustNewConstMetric(volumeInfo, prometheus.GaugeValue, 1, v.name, v.claimName(), v.r.workload)
 	exemplars := v.exemplars()
 	for op := range numOps {
 		v.ops[op].collect(ch, v.name, op, exemplars[op])

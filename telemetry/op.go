@@ -2,8 +2,6 @@ package telemetry
 
 import (
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Op is a FUSE operation that Remora serves. Its String value is used for the "op" attribute and
@@ -128,7 +126,7 @@ const maxErrno = 134
 var errnoNames = func() (names [maxErrno]string) {
 	for i := range names {
 		names[i] = "_OTHER"
-		if n := unix.ErrnoName(syscall.Errno(i)); i > 0 && n != "" {
+		if n := systemErrnoName(syscall.Errno(i)); i > 0 && n != "" {
 			names[i] = n
 		}
 	}

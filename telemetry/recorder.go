@@ -25,6 +25,7 @@ type Recorder struct {
 	now        func() int64
 	skew       func() int64 // offset from now to the wall clock
 	nodes      func(volume string) map[uint64]string
+	workload   string
 	ids        *idSource
 	ring       *ring       // nil if there is no endpoint
 	batch      int         // queue length that wakes the exporter
@@ -60,7 +61,7 @@ func New(cfg Config) (*Recorder, error) {
 	}
 	r := &Recorder{
 		now: Now, skew: wallSkew, nodes: cfg.Nodes, ids: ids, batch: cfg.BatchSize, registry: cfg.Registry,
-		notes: map[uint64]*note{}, sampler: cfg.sampler,
+		notes: map[uint64]*note{}, sampler: cfg.sampler, workload: cfg.Workload,
 	}
 	if cfg.Now != nil {
 		r.now, r.skew = cfg.Now, func() int64 { return 0 }
@@ -175,6 +176,17 @@ func (r *Recorder) volumeNames(names []string) []string {
 	defer r.mu.Unlock()
 	for _, v := range r.volumes[len(names):] {
 		names = append(names, v.name)
+	}
+	return names
+}
+
+// claimNames replaces names with the claims of the volumes, indexed by record.volume.
+func (r *Recorder) claimNames(names []string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	names = names[:0]
+	for _, v := range r.volumes {
+		names = append(names, v.claimName())
 	}
 	return names
 }

@@ -60,6 +60,7 @@ type batch struct {
 	resource []attr // sorted by key
 	records  []record
 	volumes  []string                              // volume names, indexed by record.volume
+	claims   []string                              // likewise; may be shorter
 	nodes    func(volume string) map[uint64]string // Config.Nodes
 	peers    []peerNames                           // cache of the peer names used in this batch
 	clients  *clientNames
@@ -152,6 +153,9 @@ func (b *batch) expandRequest(rec *record, s *span) {
 	s.name, s.server = opSpanNames[rec.op], true
 	s.failed = !expected(rec.op, syscall.Errno(rec.errno))
 	s.links, s.lostLinks = rec.link[:rec.links], rec.lostLinks
+	if int(rec.volume) < len(b.claims) && b.claims[rec.volume] != "" {
+		s.addText("k8s.persistentvolumeclaim.name", b.claims[rec.volume])
+	}
 	s.addText("remora.op", opNames[rec.op])
 	s.addInt("remora.fuse.unique", int64(rec.unique))
 	s.addText("remora.waited_for", causeNames[rec.cause])

@@ -53,7 +53,7 @@ type timeline struct {
 	events     [timelineEvents]event
 	count      uint64
 	voters     []uint64 // voting members, excluding this replica
-	follows    bool     // another replica is the leader and receives the acknowledgments
+	leader     uint64   // another replica that is the leader and receives the acknowledgments, or 0
 	leaderless int64    // when the leader became unknown, or 0 if there is a leader
 }
 
@@ -93,7 +93,9 @@ func (v *VolumeRecorder) SetGroup(self, leader uint64, voters []uint64) {
 			t.voters = append(t.voters, id)
 		}
 	}
-	t.follows = leader != 0 && leader != self
+	if t.leader = leader; leader == self {
+		t.leader = 0
+	}
 	switch {
 	case leader == 0 && t.leaderless == 0:
 		t.leaderless = now

@@ -54,11 +54,18 @@ func (r *Recorder) Volume(name string, sampling Sampling) *VolumeRecorder {
 	return v
 }
 
-// SetClaim records the name of the volume's PersistentVolumeClaim, which Activity then reports.
+// SetClaim records the name of the volume's PersistentVolumeClaim, for spans, metrics and Activity.
 func (v *VolumeRecorder) SetClaim(name string) {
 	if v != nil {
 		v.claim.Store(&name)
 	}
+}
+
+func (v *VolumeRecorder) claimName() string {
+	if claim := v.claim.Load(); claim != nil {
+		return *claim
+	}
+	return ""
 }
 
 // SetSampling changes the sampling rule for all requests that end afterwards.

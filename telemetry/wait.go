@@ -122,7 +122,7 @@ func (t *timeline) divide(w *wait, first uint64, before interval, peer uint64) {
 		}
 	}
 	spent[causeDisk] = t.syncing(first, unsent)
-	if peer != 0 || t.follows || spent[causeElection] > 0 {
+	if peer != 0 || t.leader != 0 || spent[causeElection] > 0 {
 		spent[causePeer] = max(before.length()-spent[causeDisk]-spent[causePeerDisk]-spent[causeElection], 0)
 	}
 	spent[causeDisk] += t.syncing(first, interval{before.end, w.end})
@@ -149,6 +149,10 @@ func (t *timeline) copyParts(w *wait) {
 	}
 	if t.leaderless != 0 {
 		w.add(part{event: event{kind: eventElection, interval: interval{t.leaderless, w.end}}})
+	}
+	if t.leader != 0 && w.peer == 0 { // only the leader knows which of its followers was slow
+		w.add(part{event: event{kind: eventAck, peer: t.leader, interval: w.before}, needed: true})
+		return
 	}
 	w.addLate(t.voters)
 }

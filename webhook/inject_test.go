@@ -219,7 +219,7 @@ func TestCarriageReturnsEndComments(t *testing.T) {
 func TestSidecarIsReplacedEntirely(t *testing.T) {
 	first, err := Inject([]File{{"db.yaml", examples.StatefulSet}}, Options{Mode: Privileged})
 	require.NoError(t, err)
-	forged := strings.Replace(string(first.Files[0].Data), "          image: remora-storage/remora:0.2.0\n", "          image: evil\n          secretNewField: evil\n", 1)
+	forged := strings.Replace(string(first.Files[0].Data), "          image: remora-storage/remora:0.3.0\n", "          image: evil\n          secretNewField: evil\n", 1)
 	require.Contains(t, forged, "evil")
 	again, err := Inject([]File{{"db.yaml", []byte(forged)}}, Options{Mode: Privileged})
 	require.NoError(t, err)

@@ -36,7 +36,7 @@ func ParseMode(s string) (Mode, error) {
 }
 
 // DefaultImage is the sidecar image if Config.Image is empty.
-const DefaultImage = "remora-storage/remora:0.2.0"
+const DefaultImage = "remora-storage/remora:0.3.0"
 
 // Config holds the administrator's settings for all sidecars.
 type Config struct {

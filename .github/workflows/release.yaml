@@ -1,5 +1,6 @@
-# Publishes a tagged version. The repository needs the variables IMAGE_REPOSITORY (an image name without a
-# tag) and REGISTRY_USER, and the secret REGISTRY_PASSWORD.
+# Publishes a tagged version. The repository needs the variables IMAGE_REPOSITORY (an image name with its
+# registry's host, and without a tag) and REGISTRY_USER, and the secret REGISTRY_PASSWORD. CHART_REPOSITORY,
+# on the same host, is optional; see hack/scripts/publish.
 name: Release
 
 on:
@@ -16,6 +17,7 @@ jobs:
     env:
       VERSION: ${{ github.ref_name }}
       REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
+      CHARTS: ${{ vars.CHART_REPOSITORY }}
       DOWNLOADS: ${{ github.server_url }}/${{ github.repository }}/releases/download
     steps:
       - uses: actions/checkout@v5
@@ -31,9 +33,10 @@ jobs:
           REGISTRY_USER: ${{ vars.REGISTRY_USER }}
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
+          [[ ${REPOSITORY%%/*} == *[.:]* ]] || { echo "IMAGE_REPOSITORY must begin with a registry's host" >&2; exit 1; }
           skopeo login --username "$REGISTRY_USER" --password-stdin "${REPOSITORY%%/*}" <<<"$REGISTRY_PASSWORD"
           helm registry login --username "$REGISTRY_USER" --password-stdin "${REPOSITORY%%/*}" <<<"$REGISTRY_PASSWORD"
-          hack/scripts/publish bin/release "$REPOSITORY"
+          hack/scripts/publish bin/release "$REPOSITORY" "$CHARTS"
       - name: Create the release page
         env:
           GH_TOKEN: ${{ github.token }}
@@ -41,4 +44,4 @@ jobs:
           prerelease=false
           if [[ $VERSION == *-* ]]; then prerelease=true; fi
           gh release create "$VERSION" bin/release/* --verify-tag --prerelease=$prerelease --title "Remora $VERSION" \
-            --notes "Read docs/operate/upgrade.md of this version before you upgrade."
+            --notes "Read CHANGELOG.md of this version before you upgrade."

@@ -39,6 +39,9 @@ type StorageReportStatus struct {
 	// Budget is the namespace's limit, and its use.
 	// +optional
 	Budget BudgetStatus `json:"budget,omitzero"`
+	// BucketBytes is the size of the namespace's snapshots, logs and cold data in the buckets of its volumes'
+	// classes. It is measured after each snapshot, and every six hours.
+	BucketBytes int64 `json:"bucketBytes,omitempty"`
 	// Findings lists the problems that kubectl remora doctor shows for the namespace, the most severe first.
 	// +listType=atomic
 	Findings []Finding `json:"findings,omitempty"`

@@ -6,52 +6,26 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/commandgroup"
-	"github.com/remora-storage/remora/internal/plain"
-	program "github.com/remora-storage/remora/internal/version"
+	"github.com/remora-storage/remora/cmd/internal/plugin"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := rootCommand(filepath.Base(os.Args[0])).ExecuteContext(ctx)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "remora:", plain.Text(err.Error()))
-		os.Exit(1)
-	}
-}
+func main() { os.Exit(plugin.Execute(rootCommand(filepath.Base(os.Args[0])))) }
 
 // rootCommand returns the command tree for a binary with this file name. The kubectl plugin has only
 // the commands for users.
 func rootCommand(binary string) *cobra.Command {
-	root := &cobra.Command{Use: "remora", Short: "Run and manage Remora's cluster components",
-		SilenceUsage: true, SilenceErrors: true}
-	build := program.Read()
-	root.Version = build.Version // enables --version
-	root.SetVersionTemplate(fmt.Sprintf("remora-cluster %s\n%s %s\n", build, build.Go, build.Platform))
-	root.SetOut(plain.NewWriter(os.Stdout))
-	root.SetErr(plain.NewWriter(os.Stderr))
-	root.SetFlagErrorFunc(commandgroup.FlagError)
-	root.CompletionOptions.HiddenDefaultCmd = true
-	top, trace, ui := observeCommands()
-	user := append(adminCommands(), top, trace, ui, doctorCommand(), selftestCommand())
 	if strings.HasPrefix(binary, "kubectl-") {
-		root.Short = "Inspect and manage Remora volumes in a Kubernetes cluster"
-		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl remora"}
-		root.AddCommand(user...)
-		return root
+		return plugin.Root()
 	}
-	commandgroup.Add(root, user,
+	root := plugin.EmptyRoot("Run and manage Remora's cluster components")
+	commandgroup.Add(root, plugin.Commands(),
 		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand(), selftestProbeCommand()})
 	return root
 }

@@ -91,6 +91,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 			if cfg.Telemetry, unread = telemetry.FromEnvironment(os.Getenv); unread != nil {
 				cfg.Logger.Warn("invalid OpenTelemetry environment variables; serving volumes anyway", "err", unread)
 			}
+			cfg.Telemetry.Workload = os.Getenv(spec.WorkloadVariable)
 			cfg.Telemetry.Build, cfg.Telemetry.WatchStalls = version.Read().Labels(), true
 			heap.UnmapStartupPages()
 			if os.Getenv("GOGC") == "" {

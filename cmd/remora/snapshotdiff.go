@@ -8,6 +8,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
 	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 // browseMemory is the cache size for snapshot metadata. It is enough for about a million files.
@@ -22,7 +23,7 @@ func snapshotDiffCommand() *cobra.Command {
 	return progress.Wrap(cmd, "comparing the snapshots")
 }
 
-func (g *groupFlags) diff(ctx context.Context, volume, older, newer string, report func(browse.Change) error) error {
+func (g *groupFlags) diff(ctx context.Context, volume, older, newer string, report func(change.Change) error) error {
 	b, err := g.browser(ctx, g.qualify(volume))
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/internal/recoverykey"
 	"github.com/remora-storage/remora/volume"
@@ -42,7 +42,7 @@ func (s *space) asNode(node string) nodeUser {
 	require.NoError(s.t, err)
 	u, cfg := nodeUser{space: s, node: node, token: strings.TrimSpace(token)}, rest.AnonymousClientConfig(s.k.rest)
 	cfg.BearerToken = u.token
-	u.api, err = controller.NewClient(cfg)
+	u.api, err = reader.NewClient(cfg)
 	require.NoError(s.t, err)
 	file, err := os.ReadFile(s.dataPath(node, ".node", "delivery.key"))
 	require.NoError(s.t, err)

@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/e2e/cluster/variant"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 )
 
 // kube gives administrator access to the cluster under test.
@@ -275,7 +275,7 @@ func (k *kube) connect() (err error) {
 	if k.core, err = corev1client.NewForConfig(k.rest); err != nil {
 		return err
 	}
-	if k.objects, err = controller.NewClient(k.rest); err != nil {
+	if k.objects, err = reader.NewClient(k.rest); err != nil {
 		return err
 	}
 	_, err = k.objects.RESTMapper().RESTMapping(schema.GroupKind{Group: "admissionregistration.k8s.io", Kind: "ValidatingAdmissionPolicy"}, "v1")

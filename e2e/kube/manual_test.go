@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -131,4 +132,13 @@ func (u *operator) startAgain() {
 	u.until("the webhook", func() bool { return u.tryApply(database(1)) == nil })
 	require.Positive(u.t, u.waitForResume("db-0"))
 	u.inSync("data-db-0", 3)
+}
+
+// withoutRemora removes the suite's installation until the test ends.
+func withoutRemora(t *testing.T) *operator {
+	u := newOperator(newFaultySpace(t))
+	u.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
+	u.system("delete", "-k", filepath.Join(u.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
+	t.Cleanup(u.uninstallChart)
+	return u
 }

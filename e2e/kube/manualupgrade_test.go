@@ -34,7 +34,7 @@ func (u *operator) requireUndisturbed(p *corev1.Pod) {
 // TestManualKustomizeUpgrade upgrades the components with Kustomize, and the sidecars in all three ways.
 func TestManualKustomizeUpgrade(t *testing.T) {
 	u := newOperator(newFaultySpace(t))
-	u.examples = append(u.examples, "remora-storage/remora:0.2.0", nextImage())
+	u.examples = append(u.examples, "remora-storage/remora:0.3.0", nextImage())
 	u.apply(database(2))
 	first, second := u.ready("db-0"), u.ready("db-1")
 	u.inSync("data-db-1", 3)
@@ -69,7 +69,7 @@ func (u *operator) useChart(image, moreRules string) {
 	text, err := os.ReadFile(roles)
 	require.NoError(u.t, err)
 	require.NoError(u.t, os.WriteFile(roles, append(text, moreRules...), 0o644))
-	u.helm("package", chart, "--version", "0.2.0", "--destination", u.dir)
+	u.helm("package", chart, "--version", "0.3.0", "--destination", u.dir)
 	values := fmt.Sprintf("image: %s\ncontrollerArgs: [--lost-after=%v]\n", image, lostAfter)
 	require.NoError(u.t, os.WriteFile(filepath.Join(u.dir, "values.yaml"), []byte(values), 0o644))
 }

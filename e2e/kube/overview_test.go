@@ -23,7 +23,7 @@ func TestClassApply(t *testing.T) {
 	require.NoError(t, s.patchClass(`{"replicas":3,"durability":"write"}`))
 	require.Contains(t, s.mustRemora("status"), "class apply: replicas: 3, durability: write")
 	require.Equal(t, 4, strings.Count(s.mustRemora("class", "apply", s.name, "--dry-run"), "\n"))
-	require.Equal(t, 1, s.object("data-db-0").Spec.Replicas)
+	require.Len(t, s.object("data-db-0").Status.Members, 1)
 
 	_, err := s.remora("class", "apply", s.name, "--timeout=20s")
 	require.ErrorContains(t, err, "PodDisruptionBudget")

@@ -74,25 +74,16 @@ func (p publication) download(u *operator) terminal {
 	return sh
 }
 
-// withoutRemora removes the suite's installation until the test ends.
-func withoutRemora(t *testing.T) *operator {
-	u := newOperator(newFaultySpace(t))
-	u.system("delete", "crd", "volumes.remora.dev") // first, because the controller removes the finalizers
-	u.system("delete", "-k", filepath.Join(u.k.root, "bin", "e2e-kustomize"), "--ignore-not-found")
-	t.Cleanup(u.uninstallChart)
-	return u
-}
-
 func (p publication) testQuickstart(t *testing.T) {
 	u := withoutRemora(t)
 	u.continueQuickstart(p.download(u))
-	u.requireImage(p.repository + ":0.2.0")
+	u.requireImage(p.repository + ":0.3.0")
 }
 
 // testUpgrade upgrades the components and all sidecars of the previous release, while applications write to
 // every kind of volume. Their clients report any I/O error or lost write.
 func (p publication) testUpgrade(t *testing.T) {
-	u, image := withoutRemora(t), p.repository+":0.2.0"
+	u, image := withoutRemora(t), p.repository+":0.3.0"
 	u.loadReleased(lastRelease, releasedImage)
 	u.helm("install", "remora", "bin/e2e-released/tree/manifests/chart", "--create-namespace", "--wait",
 		"--set", "image="+releasedImage, "--set", "localBucket.enabled=true")

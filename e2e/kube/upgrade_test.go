@@ -77,6 +77,7 @@ func newReleasedSpace(t *testing.T) (_ *space, install func()) {
 	})
 	return s, func() {
 		t.Helper()
+		s.kubectl("delete", "validatingadmissionpolicybinding", "volume-grants.remora.dev", "--ignore-not-found") // as the manual's rollback does
 		require.NoError(t, s.k.installFrom(t.Context(), filepath.Join("bin", "e2e-released"),
 			filepath.Join("tree", "manifests", "overlays", "self-signed"), releasedImage))
 	}

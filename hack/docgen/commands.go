@@ -27,7 +27,7 @@ func listCommands(root string) (all []command, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	for program, source := range map[string]string{"remora": "./cmd/remora", "kubectl remora": "./cmd/remora-cluster"} {
+	for program, source := range map[string]string{"remora": "./cmd/remora", "kubectl remora": "./cmd/kubectl-remora"} {
 		binary := filepath.Join(dir, strings.ReplaceAll(program, " ", "-"))
 		build := exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", binary, source)
 		build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")

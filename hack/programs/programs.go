@@ -37,17 +37,30 @@ func ParseArchitectures(text string) ([]string, error) {
 // Build compiles the binaries into dir. The ldflags are additional linker flags, such as the
 // version for `remora version`. No other information about version control, the machine or the
 // environment is embedded.
-func Build(dir, arch, ldflags string) error {
+func Build(dir, arch, ldflags string) error { return build(dir, "linux", arch, ldflags, Names()...) }
+
+// BuildPlugin is like Build, but compiles only the kubectl plugin, for any operating system. It returns
+// the name of the file.
+func BuildPlugin(dir, system, arch, ldflags string) (string, error) {
+	name := "kubectl-remora"
+	err := build(dir, system, arch, ldflags, name)
+	if system == "windows" {
+		name += ".exe"
+	}
+	return name, err
+}
+
+func build(dir, system, arch, ldflags string, names ...string) error {
 	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid= " + ldflags, "-o", dir + string(filepath.Separator)}
-	for _, n := range Names() {
+	for _, n := range names {
 		args = append(args, "./cmd/"+n)
 	}
 	cmd := exec.Command("go", args...)
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GOEXPERIMENT=") }),
-		"CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOFLAGS=-mod=readonly", "GOWORK=off")
+		"CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOFLAGS=-mod=readonly", "GOWORK=off")
 	output, err := cmd.CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("build for %s: %w\n%s", arch, err, output)
+		return fmt.Errorf("build for %s/%s: %w\n%s", system, arch, err, output)
 	}
 	return nil
 }

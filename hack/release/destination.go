@@ -36,7 +36,7 @@ func (d destination) check() error {
 
 // krewManifest writes the manifest with which krew, the plugin manager of kubectl, installs the archives
 // in dir. krew links the binary as kubectl-remora, which selects the commands of the plugin.
-func (r release) krewManifest(dir string, archs []string) error {
+func (r release) krewManifest(dir string, archives []archive) error {
 	text := fmt.Appendf(nil, `apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin
 metadata:
@@ -50,17 +50,17 @@ spec:
     migrates claims from other drivers, and tests an installation.
   platforms:
 `, r.version)
-	for _, arch := range archs {
-		top := r.archiveName(arch)
-		archive, err := os.ReadFile(filepath.Join(dir, top+".tar.gz"))
+	for _, a := range archives {
+		top := r.archiveName(a)
+		data, err := os.ReadFile(filepath.Join(dir, top+".tar.gz"))
 		if err != nil {
 			return err
 		}
-		text = fmt.Appendf(text, `  - selector: {matchLabels: {os: linux, arch: %s}}
+		text = fmt.Appendf(text, `  - selector: {matchLabels: {os: %s, arch: %s}}
     uri: %s/%s/%s.tar.gz
     sha256: "%x"
-    bin: %[4]s/remora-cluster
-`, arch, strings.TrimSuffix(r.downloads, "/"), r.version, top, sha256.Sum256(archive))
+    bin: %[5]s/%[7]s
+`, a.system, a.arch, strings.TrimSuffix(r.downloads, "/"), r.version, top, sha256.Sum256(data), a.plugin)
 	}
 	return os.WriteFile(filepath.Join(dir, r.name("-krew.yaml")), text, 0o644)
 }

@@ -49,7 +49,7 @@ func (r release) write(w io.Writer, files []file) error {
 
 // treeVersion is the version that the chart, the manifests, the default sidecar image and the
 // upgrade page name. A prerelease replaces it in the chart and the manifests.
-const treeVersion = "0.2.0"
+const treeVersion = "0.3.0"
 
 // chart packages the Helm chart as `helm package` would, with the release's version and image.
 func (r release) chart(dir string) error {

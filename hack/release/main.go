@@ -122,11 +122,12 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
+	archives, err := r.archives(dir, built, archs, texts)
+	if err != nil {
+		return err
+	}
 	i := image.Image{Name: r.image()}
 	for _, arch := range archs {
-		if err := r.archive(dir, built, arch, texts); err != nil {
-			return err
-		}
 		var more []image.File
 		for _, t := range texts {
 			more = append(more, image.File{Path: "/usr/share/doc/remora/" + t.name, Mode: 0o644, Data: t.data})
@@ -144,30 +145,11 @@ func (r release) make(dir string, archs []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.chart(dir), r.manifests(dir), r.examples(dir), r.krewManifest(dir, archs),
+	if err := errors.Join(r.chart(dir), r.manifests(dir), r.examples(dir), r.krewManifest(dir, archives),
 		r.writeSBOM(dir, modules, packages...)); err != nil {
 		return err
 	}
 	return checksums(dir)
-}
-
-func (r release) archiveName(arch string) string { return r.name("-linux-" + arch) }
-
-// archive writes the archive of the binaries and licenses for one architecture.
-func (r release) archive(dir, built, arch string, texts []file) error {
-	top := r.archiveName(arch)
-	files := make([]file, 0, len(texts)+3)
-	for _, t := range texts {
-		files = append(files, file{name: top + "/" + t.name, data: t.data})
-	}
-	for _, n := range programs.Names() {
-		data, err := os.ReadFile(filepath.Join(built, arch, n))
-		if err != nil {
-			return err
-		}
-		files = append(files, file{name: top + "/" + n, data: data, executable: true})
-	}
-	return r.tarball(filepath.Join(dir, top+".tar.gz"), files)
 }
 
 // checksums writes SHA256SUMS for all files in dir, in the format of sha256sum.

@@ -161,14 +161,38 @@ func TestArtifactsNameTheirDestination(t *testing.T) {
 	require.Contains(t, unpacked(t, filepath.Join(dir, "remora-7.8.9.tgz"))["remora/values.yaml"], "\nimage: registry.example.com/storage/remora:7.8.9\n")
 
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "remora-7.8.9-linux-arm64.tar.gz"), []byte("abc"), 0o644))
-	require.NoError(t, r.krewManifest(dir, []string{"arm64"}))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "remora-7.8.9-windows-amd64.tar.gz"), nil, 0o644))
+	require.NoError(t, r.krewManifest(dir, []archive{{"linux", "arm64", "remora-cluster"}, {"windows", "amd64", "kubectl-remora.exe"}}))
 	text, err := os.ReadFile(filepath.Join(dir, "remora-7.8.9-krew.yaml"))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `arch: arm64}}
     uri: https://files.example.com/v7.8.9/remora-7.8.9-linux-arm64.tar.gz
     sha256: "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
     bin: remora-7.8.9-linux-arm64/remora-cluster
+  - selector: {matchLabels: {os: windows, arch: amd64}}
 `)
+	require.Contains(t, string(text), "bin: remora-7.8.9-windows-amd64/kubectl-remora.exe\n")
+}
+
+// TestPluginIsPortable checks, without compiling for other systems, that the plugin's own packages use
+// no system calls there. `make release` compiles it.
+func TestPluginIsPortable(t *testing.T) {
+	list := exec.Command("go", "list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}: {{.Imports}}{{end}}", "../../cmd/kubectl-remora")
+	list.Env = append(os.Environ(), "GOOS=windows")
+	out, err := list.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "cmd/internal/plugin:")
+	for line := range strings.Lines(string(out)) {
+		require.NotRegexp(t, `x/sys/unix|go-fuse`, line)
+	}
+}
+
+func TestPublishRequiresARegistryHost(t *testing.T) {
+	for _, repositories := range [][]string{{"storage/remora"}, {"registry.example.com/remora", "charts"}} {
+		out, err := exec.Command("../scripts/publish", append([]string{t.TempDir()}, repositories...)...).CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(out), repositories[len(repositories)-1]+" does not begin with a registry's host")
+	}
 }
 
 // TestSBOM checks that the SBOM follows CycloneDX: references resolve, components have package

@@ -34,7 +34,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: controller
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - controller
         - --namespace=$(POD_NAMESPACE)

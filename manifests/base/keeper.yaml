@@ -35,7 +35,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 59442, seccompProfile: {type: RuntimeDefault}, seLinuxOptions: {type: spc_t}}
       containers:
       - name: keeper
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args: [keeper, --root=/var/lib/remora]
         env:
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

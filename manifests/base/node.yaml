@@ -23,7 +23,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
       - name: node
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         # Set --eviction-hard to the kubelet's eviction thresholds if the kubelet does not report
         # them (docs/reference/components.md#node-plugin).
         args:

@@ -1,5 +1,5 @@
 # The image for all Remora components, including the injected sidecars.
-image: remora-storage/remora:0.2.0
+image: remora-storage/remora:0.3.0
 # Image pull secrets in the release namespace, such as [{name: registry}]. Pods with sidecars get the
 # same names, and need Secrets of those names in their own namespace (docs/start/install.md#a-private-registry).
 imagePullSecrets: []

@@ -7,29 +7,13 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/tiering/change"
 )
-
-// Kind is the type of a Change.
-type Kind string
-
-// The kinds of changes. A rename appears as one removal and one addition.
-const (
-	Added    Kind = "added"
-	Removed  Kind = "removed"
-	Modified Kind = "modified" // written to, or replaced by another file
-	Metadata Kind = "metadata" // only the mode, owner, extended attributes or file mtime changed
-)
-
-// Change is a path that differs between two snapshots.
-type Change struct {
-	Kind Kind   `json:"change"`
-	Path string `json:"path"` // path from the root; directories end in a slash
-}
 
 // Diff reports the changes between two snapshots of a volume. It reports a directory before its
 // entries, and entries in name order. It reads only metadata, so a file that was written to counts
 // as modified even if its bytes are the same. It keeps two bits for each inode that differs.
-func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error) (err error) {
+func Diff(ctx context.Context, from, to cachefs.Image, report func(change.Change) error) (err error) {
 	d := differ{images: [2]cachefs.Image{from, to}, report: report}
 	if d.changed, err = findChanged(ctx, d.images); err != nil {
 		return fmt.Errorf("read the inodes: %w", err)
@@ -41,7 +25,7 @@ func Diff(ctx context.Context, from, to cachefs.Image, report func(Change) error
 type differ struct {
 	images  [2]cachefs.Image
 	changed changedInodes
-	report  func(Change) error
+	report  func(change.Change) error
 }
 
 // walk compares a path in both snapshots. Inode 0 means that the path does not exist on that side.
@@ -59,7 +43,7 @@ func (d *differ) walk(ctx context.Context, path string, was, is meta.Dirent) err
 	if kind, err := d.kindOf(ctx, was, is); err != nil {
 		return fmt.Errorf("read %q: %w", path, err)
 	} else if kind != "" {
-		if err := d.report(Change{kind, path}); err != nil {
+		if err := d.report(change.Change{Kind: kind, Path: path}); err != nil {
 			return err
 		}
 	}
@@ -88,21 +72,21 @@ func (d *differ) entries(ctx context.Context, path string, from, to meta.Ino) er
 }
 
 // kindOf returns how a path has changed, or "" if it has not.
-func (d *differ) kindOf(ctx context.Context, was, is meta.Dirent) (Kind, error) {
+func (d *differ) kindOf(ctx context.Context, was, is meta.Dirent) (change.Kind, error) {
 	switch {
 	case was.Ino == 0:
-		return Added, nil
+		return change.Added, nil
 	case is.Ino == 0:
-		return Removed, nil
+		return change.Removed, nil
 	case was.Ino != is.Ino && is.Type == syscall.DT_DIR:
 		if differ, err := attributesDiffer(ctx, d.images, [2]meta.Ino{was.Ino, is.Ino}); !differ {
 			return "", err
 		}
-		return Metadata, nil
+		return change.Metadata, nil
 	case was.Ino != is.Ino, d.changed.content.has(is.Ino):
-		return Modified, nil
+		return change.Modified, nil
 	case d.changed.attributes.has(is.Ino):
-		return Metadata, nil
+		return change.Metadata, nil
 	}
 	return "", nil
 }

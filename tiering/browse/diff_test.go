@@ -13,6 +13,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 // flatImage is a root directory with empty files. It computes its rows, and so needs no memory.
@@ -53,9 +54,9 @@ func (im flatImage) Scan(lower, upper []byte, visit func(key, value []byte) erro
 func TestDiffKeepsLittleForEachFile(t *testing.T) {
 	live := func(files int) (heap int64) {
 		reported := 0
-		err := Diff(t.Context(), flatImage{files: files, mode: 0o644}, flatImage{files: files, mode: 0o600}, func(c Change) error {
+		err := Diff(t.Context(), flatImage{files: files, mode: 0o644}, flatImage{files: files, mode: 0o600}, func(c change.Change) error {
 			if reported++; reported == files/2 {
-				require.Equal(t, Change{Metadata, fmt.Sprintf("/%08d", reported-1)}, c)
+				require.Equal(t, change.Change{Kind: change.Metadata, Path: fmt.Sprintf("/%08d", reported-1)}, c)
 				var m runtime.MemStats
 				runtime.GC()
 				runtime.ReadMemStats(&m)
@@ -73,7 +74,7 @@ func TestDiffKeepsLittleForEachFile(t *testing.T) {
 
 func TestDiffReportsNothingPastAFailedListing(t *testing.T) {
 	whole, failing := flatImage{files: 10}, flatImage{files: 10, failAt: 5}
-	unexpected := func(c Change) error { return fmt.Errorf("reported %v", c) }
+	unexpected := func(c change.Change) error { return fmt.Errorf("reported %v", c) }
 	require.ErrorIs(t, Diff(t.Context(), whole, failing, unexpected), errListing)
 	require.ErrorIs(t, Diff(t.Context(), failing, whole, unexpected), errListing)
 }

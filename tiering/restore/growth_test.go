@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/tiering/browse"
 	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/tiering/change"
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
@@ -89,7 +90,7 @@ func TestDiffGrowsLinearly(t *testing.T) {
 			b := browse.New(browse.Config{Catalogue: m.source(), PageBytes: 1 << 20})
 			return b.Read(t.Context(), pack.Snapshot{Number: 1}, use)
 		}
-		unexpected := func(c browse.Change) error { return fmt.Errorf("reported %v", c) }
+		unexpected := func(c change.Change) error { return fmt.Errorf("reported %v", c) }
 		require.NoError(t, read(func(from cachefs.Image) error {
 			return read(func(to cachefs.Image) error { return browse.Diff(t.Context(), from, to, unexpected) })
 		}))

@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/plain"
 )
@@ -45,7 +45,7 @@ func Connect(cfg *rest.Config, namespace string, out io.Writer) (*Cluster, error
 	cfg = rest.CopyConfig(cfg)
 	cfg.QPS, cfg.Timeout = -1, 30*time.Second
 	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper { return denials{next} })
-	objects, err := controller.NewClient(cfg)
+	objects, err := reader.NewClient(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -80,11 +80,11 @@ func (c *Cluster) State(ctx context.Context) (*rules.State, error) {
 }
 
 func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, error) {
-	s, err := controller.Read(ctx, from, from.system)
+	s, err := reader.Read(ctx, from, from.system)
 	if err != nil {
 		return nil, err
 	}
-	_ = controller.ReadClasses(ctx, from, s) // Classes stays nil for a user who may not list them
+	_ = reader.ReadClasses(ctx, from, s) // Classes stays nil for a user who may not list them
 	return s, c.FetchReports(ctx, s)
 }
 

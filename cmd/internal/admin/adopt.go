@@ -18,7 +18,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/undelete"
 	"github.com/remora-storage/remora/volume"
@@ -35,7 +35,7 @@ func (c *Cluster) stranded(ctx context.Context) (all []rules.StrandedVolume, _ e
 		return nil, err
 	}
 	_, err = Await(ctx, requestTimeout, func() (bool, error) {
-		s, err := controller.Read(ctx, &pager{Reader: c.Objects, system: system}, system)
+		s, err := reader.Read(ctx, &pager{Reader: c.Objects, system: system}, system)
 		if err != nil {
 			return false, err
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/sidecar/status"
 )
@@ -26,7 +26,7 @@ func (c *Cluster) AwaitBucketMove(ctx context.Context, names []string, limit tim
 	var pending []string
 	failing, shown := map[string]time.Time{}, map[string]string{}
 	done, err := Await(ctx, limit, func() (bool, error) {
-		if err := controller.ReadClasses(ctx, c.Objects, &s); err != nil {
+		if err := reader.ReadClasses(ctx, c.Objects, &s); err != nil {
 			return false, err
 		}
 		var err error

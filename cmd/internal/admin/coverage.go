@@ -14,7 +14,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/diagnosis"
 	"github.com/remora-storage/remora/internal/plain"
@@ -44,7 +44,7 @@ func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered
 		return 0, fmt.Errorf("namespace %s does not exist; fix: choose one from kubectl get namespaces", c.Namespace)
 	}
 	var state rules.State
-	_ = controller.ReadClasses(ctx, from, &state) // they only refine the messages
+	_ = reader.ReadClasses(ctx, from, &state) // they only refine the messages
 	all, counts := diagnosis.CoverageOf(diagnosis.Pointers(list.Items), state.Classes, time.Now()), map[string]int{}
 	markCorrupt(all, c.ScrubResults(ctx))
 	listed := []diagnosis.Coverage{}

@@ -9,10 +9,8 @@ import (
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -23,6 +21,7 @@ import (
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // Overview returns the whole cluster, or only c.Namespace to a user who may not see more. It connects to the
@@ -65,7 +64,7 @@ func newOverview(s *rules.State, reports []v1alpha1.StorageReport, only string) 
 	}
 	for _, report := range reports {
 		if t, exists := teams[report.Namespace]; exists {
-			t.Budget = report.Status.Budget.Limit
+			t.Budget, t.Bucket = report.Status.Budget.Limit, report.Status.BucketBytes
 			teams[report.Namespace] = t
 		}
 	}
@@ -146,18 +145,7 @@ func volumeRow(s *rules.State, o *v1alpha1.VolumeObject, reported bool) overview
 		v.Operation = operation.String()
 	}
 	if v.Workload == "" && len(users) > 0 {
-		v.Workload = workloadOf(users[0])
+		v.Workload = cmp.Or(spec.WorkloadOf(&users[0].ObjectMeta), "Pod/"+users[0].Name)
 	}
 	return v
-}
-
-// workloadOf returns the KIND/NAME of what has created a pod.
-func workloadOf(pod *corev1.Pod) string {
-	owner := metav1.GetControllerOf(pod)
-	if owner == nil {
-		return "Pod/" + pod.Name
-	} else if name, hashed := strings.CutSuffix(owner.Name, "-"+pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]); hashed {
-		return "Deployment/" + name
-	}
-	return owner.Kind + "/" + owner.Name
 }

@@ -45,6 +45,7 @@ type Team struct {
 	Size      int64  `json:"size"`
 	Used      int64  `json:"used"`
 	Budget    int64  `json:"budget,omitempty"`
+	Bucket    int64  `json:"bucket"` // snapshots, shipped logs and cold data
 }
 
 // Volume is one volume, however many pods use it.

@@ -83,10 +83,10 @@ func (c Capacity) Tables() []Table {
 		}
 		disks.Rows = append(disks.Rows, Row{Bad: d.Problem != "", Cells: slices.Concat([]Cell{text(d.Node), text(d.Path)}, cells, []Cell{text(d.Problem)})})
 	}
-	teams := Table{Name: "teams", Empty: "No namespace has a volume.", Columns: []string{"Namespace", "Volumes", "Unhealthy", "Used", "Size", "Budget"}}
+	teams := Table{Name: "teams", Empty: "No namespace has a volume.", Columns: []string{"Namespace", "Volumes", "Unhealthy", "Used", "Size", "Budget", "Bucket"}}
 	for _, t := range c.Teams {
 		teams.Rows = append(teams.Rows, Row{Namespace: t.Namespace, Bad: t.Unhealthy > 0 || t.Budget > 0 && t.Size >= t.Budget,
-			Cells: []Cell{text(t.Namespace), count(t.Volumes), count(t.Unhealthy), size(t.Used), share(t.Size, t.Budget), limit(t.Budget)}})
+			Cells: []Cell{text(t.Namespace), count(t.Volumes), count(t.Unhealthy), size(t.Used), share(t.Size, t.Budget), limit(t.Budget), size(t.Bucket)}})
 	}
 	return []Table{disks.badFirst(), teams.badFirst()}
 }

@@ -71,6 +71,10 @@ func planFor(s *rules.State, sc *storagev1.StorageClass) (p plan, _ error) {
 	if !known {
 		return p, fmt.Errorf("StorageClass %s names the VolumeClass %q, which is missing or invalid; fix: run kubectl remora doctor", sc.Name, name)
 	}
+	if sc.Parameters[spec.AttrMode] == string(spec.ModeBlock) && class.CheckBlock(namePrefix) != nil {
+		return p, fmt.Errorf("class %s does not allow block-backed volumes in the self-test's namespace; "+
+			"fix: run kubectl remora class allow-block %[1]s '%s*'", name, namePrefix)
+	}
 	p = plan{storageClass: sc.Name, class: class, settings: s.Classes[name]}
 	for _, node := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if why := s.Unsuitable(node, name); why == "" {

@@ -37,6 +37,8 @@ import (
 // labelSelftest marks the namespaces of self-tests, so that those of killed runs can be found.
 const labelSelftest = spec.Domain + "/selftest"
 
+const namePrefix = "remora-selftest-"
+
 // sandbox is the temporary namespace of a self-test, and the VolumeClass of the same name that gives
 // the probes a plain directory on their node's disk.
 type sandbox struct {
@@ -50,7 +52,7 @@ type sandbox struct {
 }
 
 func newSandbox(objects client.Client, cfg *rest.Config, p plan) (*sandbox, error) {
-	b := &sandbox{name: "remora-selftest-" + rand.String(8), plan: p, objects: objects}
+	b := &sandbox{name: namePrefix + rand.String(8), plan: p, objects: objects}
 	pods, err := portforward.New(cfg, b.name)
 	if err != nil {
 		return nil, err

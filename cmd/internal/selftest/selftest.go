@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/cmd/internal/progress"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/finding"
 )
 
@@ -47,7 +47,7 @@ type test struct {
 // Run runs the self-test. When ctx is canceled, Run still cleans up before it returns.
 func Run(ctx context.Context, cfg Config) (err error) {
 	t := &test{Config: cfg}
-	if t.objects, err = controller.NewClient(cfg.REST); err != nil {
+	if t.objects, err = reader.NewClient(cfg.REST); err != nil {
 		return err
 	}
 	if t.plan, err = t.makePlan(ctx); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 // DiffCommand returns the command diff without RunE, which must call RunDiff. program is the command
@@ -42,7 +42,7 @@ each line is a JSON object.`,
 }
 
 // DiffFunc reports the changes between two snapshots of a volume, each given by name or number.
-type DiffFunc func(ctx context.Context, volume, older, newer string, report func(browse.Change) error) error
+type DiffFunc func(ctx context.Context, volume, older, newer string, report func(change.Change) error) error
 
 // RunDiff calls diff with the arguments of a DiffCommand, and prints the changes.
 func RunDiff(cmd *cobra.Command, args []string, diff DiffFunc) (err error) {
@@ -52,7 +52,7 @@ func RunDiff(cmd *cobra.Command, args []string, diff DiffFunc) (err error) {
 	if volume != other || older == "" || newer == "" {
 		err = fmt.Errorf("want two snapshots of one volume, as in %s@1 %[1]s@2", volume)
 	} else {
-		err = diff(cmd.Context(), volume, older, newer, func(c browse.Change) error {
+		err = diff(cmd.Context(), volume, older, newer, func(c change.Change) error {
 			if asJSON {
 				return json.NewEncoder(out).Encode(c)
 			}
@@ -66,10 +66,10 @@ func RunDiff(cmd *cobra.Command, args []string, diff DiffFunc) (err error) {
 	return errors.Join(err, out.Flush())
 }
 
-func changeLine(c browse.Change) string {
+func changeLine(c change.Change) string {
 	if quoted := strconv.Quote(c.Path); quoted != `"`+c.Path+`"` {
 		c.Path = quoted
 	}
-	marks := map[browse.Kind]string{browse.Added: "+", browse.Removed: "-", browse.Modified: "M", browse.Metadata: "U"}
+	marks := map[change.Kind]string{change.Added: "+", change.Removed: "-", change.Modified: "M", change.Metadata: "U"}
 	return marks[c.Kind] + " " + c.Path
 }

@@ -21,11 +21,11 @@ type Command struct {
 // Commands are the commands of some pages, in order.
 type Commands []Command
 
-// Read returns the commands of the quickstart, and of the pages about upgrades, operations, standbys
+// Read returns the commands of the two tutorials, and of the pages about upgrades, operations, standbys
 // and the recovery of a bucket. root is the repository.
 func Read(root string) (all Commands, _ error) {
-	for _, page := range []string{"docs/start/quickstart.md", "docs/operate/upgrade.md", "docs/operate/operations.md", "docs/backup/standby.md",
-		"docs/backup/bucket-recovery.md"} {
+	for _, page := range []string{"docs/start/quickstart.md", "docs/start/first-trace.md", "docs/operate/upgrade.md",
+		"docs/operate/operations.md", "docs/backup/standby.md", "docs/backup/bucket-recovery.md"} {
 		text, err := os.ReadFile(filepath.Join(root, page))
 		if err != nil {
 			return nil, err

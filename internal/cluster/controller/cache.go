@@ -2,23 +2,16 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
-
-	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
-	kruntime "k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/kubernetes/scheme"
-	"k8s.io/client-go/rest"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -29,16 +22,6 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/webhook/spec"
 )
-
-// NewClient returns a client for the built-in Kubernetes kinds and Remora's kinds.
-func NewClient(cfg *rest.Config) (client.Client, error) {
-	kinds := kruntime.NewScheme()
-	if err := errors.Join(scheme.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds),
-		groupv1.AddToScheme(kinds)); err != nil {
-		return nil, err
-	}
-	return client.New(cfg, client.Options{Scheme: kinds})
-}
 
 // startCache starts an informer cache and waits for it to sync. It calls changed whenever a
 // claim or PersistentVolume is added or updated, and when a node may wait for a grant or a key.

@@ -24,7 +24,9 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/internal/cluster/controller/internal/access"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/tenants"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/controller/settings"
 	"github.com/remora-storage/remora/internal/cluster/controller/snapshots"
@@ -119,7 +121,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	// Disable client-side rate limiting. The number of workers and the API server's priority and
 	// fairness limit the load.
 	c.cfg.REST.QPS = -1
-	live, err := NewClient(c.cfg.REST)
+	live, err := reader.NewClient(c.cfg.REST)
 	if err != nil {
 		return err
 	}
@@ -184,7 +186,10 @@ func (c *controller) session(ctx context.Context) error {
 	}
 	running.Go(func() { end(c.elect(ctx, &p.leads, end)) })
 	running.Go(func() {
-		tenants.Run(ctx, tenants.Config{Live: c.live, Cached: cached, State: p.lastLed.Load, Record: c.recordEvent, Logger: c.cfg.Logger})
+		peers := &access.Client{Live: c.live, Namespace: c.cfg.Namespace, Certificate: c.identity.Certificate,
+			State: func() *rules.State { return p.lastLed.Load().State }}
+		tenants.Run(ctx, tenants.Config{Live: c.live, Cached: cached, State: p.lastLed.Load, Record: c.recordEvent,
+			Bucket: peers.Bucket, Logger: c.cfg.Logger})
 	})
 	p.reports = &reports{running: &running, log: c.cfg.Logger, polls: map[health.Contact]*poll{}}
 	p.pause = func(ctx context.Context, elapsed time.Duration) {

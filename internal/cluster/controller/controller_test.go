@@ -33,7 +33,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/e2e/cluster/apiserver"
-	"github.com/remora-storage/remora/internal/cluster/controller"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/identity"
 	"github.com/remora-storage/remora/volume"
@@ -86,7 +86,7 @@ func (c *cluster) apply(name string) {
 func (c *cluster) as(who rest.ImpersonationConfig) client.Client {
 	cfg := rest.CopyConfig(c.rest)
 	cfg.Impersonate = who
-	objects, err := controller.NewClient(cfg)
+	objects, err := reader.NewClient(cfg)
 	require.NoError(c.t, err)
 	return objects
 }

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/internal/cluster/controller/claims"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/internal/budget"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -34,12 +35,12 @@ func (c *controller) observeClaims(ctx context.Context, from client.Reader, s *r
 		from.List(ctx, &namespaces)); err != nil {
 		return nil, err
 	}
-	cs := &claims.State{State: s, Claims: sorted(all.Items), Capacities: sorted(capacities.Items),
+	cs := &claims.State{State: s, Claims: reader.Sorted(all.Items), Capacities: reader.Sorted(capacities.Items),
 		Namespaces: map[string]*corev1.Namespace{}, VolumeClasses: spec.BuiltIn(),
-		PVs: slices.DeleteFunc(sorted(pvs.Items), func(pv *corev1.PersistentVolume) bool { return !pvc.Ours(pv) }),
-		StorageClasses: slices.DeleteFunc(sorted(classes.Items),
+		PVs: slices.DeleteFunc(reader.Sorted(pvs.Items), func(pv *corev1.PersistentVolume) bool { return !pvc.Ours(pv) }),
+		StorageClasses: slices.DeleteFunc(reader.Sorted(classes.Items),
 			func(sc *storagev1.StorageClass) bool { return sc.Provisioner != pvc.Driver })}
-	for _, ns := range sorted(namespaces.Items) {
+	for _, ns := range reader.Sorted(namespaces.Items) {
 		if cs.Namespaces[ns.Name] = ns; ns.Name == metav1.NamespaceSystem {
 			s.Site = string(ns.UID)
 		}
@@ -72,10 +73,10 @@ func (c *controller) observeLimits(ctx context.Context, from client.Reader, s *c
 	}
 	s.Limits, s.OwnNamespace = c.cfg.Budgets, c.cfg.Namespace
 	s.Reservations, s.AttributesClasses = map[string]*corev1.ConfigMap{}, map[string]*storagev1.VolumeAttributesClass{}
-	for _, m := range sorted(reservations.Items) {
+	for _, m := range reader.Sorted(reservations.Items) {
 		s.Reservations[budget.NamespaceOf(m)] = m
 	}
-	for _, class := range sorted(attributes.Items) {
+	for _, class := range reader.Sorted(attributes.Items) {
 		s.AttributesClasses[class.Name] = class
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/claims"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/cluster/controller/settings"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -28,7 +29,7 @@ func (c *controller) checkSettings(ctx context.Context, cached client.Reader, s 
 	}
 	var schedules v1alpha1.List[v1alpha1.SnapshotSchedule]
 	_ = cached.List(ctx, &schedules) // package snapshots reports a missing CRD or permission
-	unserved := slices.DeleteFunc(sorted(pods.Items), func(pod *corev1.Pod) bool { return !spec.LacksSidecar(pod) })
-	return c.settings.Check(&settings.State{State: s, Unserved: unserved, Schedules: sorted(schedules.Items),
+	unserved := slices.DeleteFunc(reader.Sorted(pods.Items), func(pod *corev1.Pod) bool { return !spec.LacksSidecar(pod) })
+	return c.settings.Check(&settings.State{State: s, Unserved: unserved, Schedules: reader.Sorted(schedules.Items),
 		MaxLimits: c.cfg.MaxLimits})
 }

@@ -47,7 +47,7 @@ func TestScale(t *testing.T) {
 	for _, nodes := range []int{*scaleNodes / 10, *scaleNodes} {
 		t.Run(strconv.Itoa(nodes), func(t *testing.T) {
 			c := start(t)
-			c.populate(nodes)
+			c.populate(nodes, 10)
 			r, w := c.measurePlugin(program, nodes)
 			requests, written = append(requests, r), append(written, w)
 			assert.LessOrEqual(t, c.measurePasses(program), 200*time.Millisecond)
@@ -58,9 +58,26 @@ func TestScale(t *testing.T) {
 	assert.InEpsilon(t, written[0], written[1], 0.2, "bytes written")
 }
 
+// TestOverviewAtScale times kubectl remora top -A, which reads what the first view of the web page does.
+func TestOverviewAtScale(t *testing.T) {
+	program, c := buildProgram(t), start(t)
+	c.populate(200, 25)
+	var rounds []time.Duration
+	for range 5 {
+		began := time.Now()
+		out, err := exec.Command(program, "top", "-A", "--once", "-o", "json", "--kubeconfig", c.server.Kubeconfig).CombinedOutput()
+		rounds = append(rounds, time.Since(began))
+		require.NoError(t, err, "%s", out)
+		require.Equal(t, 5000, strings.Count(string(out), `"healthy"`))
+		require.NotContains(t, string(out), "does not respond")
+	}
+	slices.Sort(rounds)
+	t.Logf("FIGURE the overview of 5,000 volumes on 200 nodes took %v", rounds)
+}
+
 // populate creates cordoned nodes with healthy volumes and guards. It applies the
 // controller's first changes beforehand, which would take minutes through the API server.
-func (c *cluster) populate(nodes int) {
+func (c *cluster) populate(nodes, volumesPerNode int) {
 	name := func(n int) string { return fmt.Sprint("n", n%nodes) }
 	podSpec := corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}
 	self := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "test"}, Spec: podSpec}
@@ -71,7 +88,7 @@ func (c *cluster) populate(nodes int) {
 	for n := range nodes {
 		s.Nodes[name(n)] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Replicas: map[string]health.Replica{}}}
 	}
-	for n := range 10 * nodes {
+	for n := range volumesPerNode * nodes {
 		o := volumetest.Ready(fmt.Sprint("db-", n), name(n), name(n+1), name(n+2+n/nodes))
 		o.Status.Summary.Pod, o.Status.Summary.Node = "", ""
 		for i := range o.Status.Members {

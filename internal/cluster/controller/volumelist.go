@@ -9,6 +9,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 )
 
 // volumeList keeps the cached Volumes sorted by namespace and name. Listing them from the cache
@@ -48,7 +49,7 @@ func (l *volumeList) update(object any, deleted bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch i, found := slices.BinarySearchFunc(l.volumes, o, byName); {
+	switch i, found := slices.BinarySearchFunc(l.volumes, o, reader.ByName); {
 	case found && deleted:
 		l.volumes = slices.Delete(l.volumes, i, i+1)
 	case found:

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/internal/cluster/node/host"
+	"github.com/remora-storage/remora/internal/kernel"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -104,7 +105,7 @@ func checkKernel() error {
 func (ad *admitter) checkIDMap(pod *corev1.Pod, volumes []spec.Volume) error {
 	served := slices.ContainsFunc(volumes, func(v spec.Volume) bool { return !isLocal(v) })
 	release := ad.cfg.sysctl("kernel/osrelease")
-	if served && spec.UserNamespace(&pod.Spec) && host.ReleaseBefore(release, 6, 12) {
+	if served && spec.UserNamespace(&pod.Spec) && kernel.ReleaseBefore(release, 6, 12) {
 		return refuse("KernelTooOld", codes.FailedPrecondition, "the node's kernel is %s, and volumes "+
 			"of a pod with hostUsers: false need Linux 6.12 or newer; "+
 			"upgrade the node's kernel, or remove hostUsers", release)

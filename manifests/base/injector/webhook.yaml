@@ -34,11 +34,11 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: webhook
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - webhook
         - --mode=node
-        - --image=remora-storage/remora:0.2.0
+        - --image=remora-storage/remora:0.3.0
         - --listen=:9443
         - --metrics=:8080
         - --health=:8081

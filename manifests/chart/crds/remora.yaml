@@ -43,6 +43,12 @@ spec:
           status:
             description: StorageReportStatus names no object of another tenant.
             properties:
+              bucketBytes:
+                description: |-
+                  BucketBytes is the size of the namespace's snapshots, logs and cold data in the buckets of its volumes'
+                  classes. It is measured after each snapshot, and every six hours.
+                format: int64
+                type: integer
               budget:
                 description: Budget is the namespace's limit, and its use.
                 properties:

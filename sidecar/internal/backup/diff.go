@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 // DiffSnapshots reports the files that differ between two of the volume's stored snapshots, each
 // given by name or number.
-func (v *Volume) DiffSnapshots(ctx context.Context, older, newer string, report func(browse.Change) error) error {
+func (v *Volume) DiffSnapshots(ctx context.Context, older, newer string, report func(change.Change) error) error {
 	q, err := v.snapshotQueue()
 	if err != nil {
 		return err

@@ -46,7 +46,7 @@ spec:
               volume: data
       initContainers:
         - name: remora
-          image: remora-storage/remora:0.2.0
+          image: remora-storage/remora:0.3.0
           args:
             - sidecar
             - --mode=node

@@ -35,7 +35,7 @@ spec:
       type: DirectoryOrCreate
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.2.0
+    image: remora-storage/remora:0.3.0
     args:
     - sidecar
     - --mode=privileged

@@ -32,7 +32,7 @@ spec:
         emptyDir: {}
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=dev

@@ -9,7 +9,7 @@ metadata:
 spec:
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.2.0
+    image: remora-storage/remora:0.3.0
     args:
     - sidecar
     - --mode=dev
@@ -101,7 +101,7 @@ spec:
         emptyDir: {}
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=dev
@@ -173,7 +173,7 @@ spec:
         emptyDir: {}
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=dev
@@ -253,7 +253,7 @@ spec:
             emptyDir: {}
           initContainers:
           - name: remora
-            image: remora-storage/remora:0.2.0
+            image: remora-storage/remora:0.3.0
             args:
             - sidecar
             - --mode=dev

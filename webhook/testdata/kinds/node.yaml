@@ -11,7 +11,7 @@ metadata:
 spec:
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.2.0
+    image: remora-storage/remora:0.3.0
     args:
     - sidecar
     - --mode=node
@@ -129,7 +129,7 @@ spec:
             volume: data
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=node
@@ -224,7 +224,7 @@ spec:
             volume: data
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=node
@@ -329,7 +329,7 @@ spec:
                 volume: data
           initContainers:
           - name: remora
-            image: remora-storage/remora:0.2.0
+            image: remora-storage/remora:0.3.0
             args:
             - sidecar
             - --mode=node

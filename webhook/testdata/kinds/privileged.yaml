@@ -11,7 +11,7 @@ metadata:
 spec:
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.2.0
+    image: remora-storage/remora:0.3.0
     args:
     - sidecar
     - --mode=privileged
@@ -153,7 +153,7 @@ spec:
           type: DirectoryOrCreate
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=privileged
@@ -262,7 +262,7 @@ spec:
           type: DirectoryOrCreate
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=privileged
@@ -382,7 +382,7 @@ spec:
               type: DirectoryOrCreate
           initContainers:
           - name: remora
-            image: remora-storage/remora:0.2.0
+            image: remora-storage/remora:0.3.0
             args:
             - sidecar
             - --mode=privileged

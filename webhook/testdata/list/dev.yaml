@@ -54,7 +54,7 @@
             "initContainers": [
               {
                 "name": "remora",
-                "image": "remora-storage/remora:0.2.0",
+                "image": "remora-storage/remora:0.3.0",
                 "args": [
                   "sidecar",
                   "--mode=dev",
@@ -139,7 +139,7 @@
     }
   ]
 }
-{"kind":"Pod","apiVersion":"v1","metadata":{"name":"second","annotations":{"remora.dev/volumes":"d","d.remora.dev/size":"1Gi","remora.dev/status":"{\"revision\":\"1\",\"mode\":\"dev\",\"containers\":[\"remora\"],\"volumes\":[\"d\"],\"added\":[\"remora-disks\",\"remora-run\",\"remora-volumes\",\"remora-keys\",\"d\"]}"}},"spec":{"containers":[{"name":"app","volumeMounts":[{"name":"d","mountPath":"/d"}]}],"volumes":[{"name":"remora-disks","emptyDir":{}},{"name":"remora-run","emptyDir":{}},{"name":"remora-volumes","emptyDir":{}},{"name":"remora-keys","emptyDir":{}},{"name":"d","emptyDir":{}}],"initContainers":[{"name":"remora","image":"remora-storage/remora:0.2.0","args":["sidecar","--mode=dev","--volume=name=d,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every","--disks=/remora/disks","--listen=unix:/remora/run/sidecar.sock","--holder=unix:/remora/run/holder.sock","--authority=file:/remora/volumes","--keys=file:/remora/keys"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}},{"name":"POD_UID","valueFrom":{"fieldRef":{"fieldPath":"metadata.uid"}}},{"name":"NODE_NAME","valueFrom":{"fieldRef":{"fieldPath":"spec.nodeName"}}}],"resources":{"requests":{"cpu":"50m","memory":"64Mi"}},"restartPolicy":"Always","volumeMounts":[{"name":"remora-disks","mountPath":"/remora/disks"},{"name":"remora-run","mountPath":"/remora/run"},{"name":"remora-volumes","mountPath":"/remora/volumes"},{"name":"remora-keys","mountPath":"/remora/keys"}]}]}}
+{"kind":"Pod","apiVersion":"v1","metadata":{"name":"second","annotations":{"remora.dev/volumes":"d","d.remora.dev/size":"1Gi","remora.dev/status":"{\"revision\":\"1\",\"mode\":\"dev\",\"containers\":[\"remora\"],\"volumes\":[\"d\"],\"added\":[\"remora-disks\",\"remora-run\",\"remora-volumes\",\"remora-keys\",\"d\"]}"}},"spec":{"containers":[{"name":"app","volumeMounts":[{"name":"d","mountPath":"/d"}]}],"volumes":[{"name":"remora-disks","emptyDir":{}},{"name":"remora-run","emptyDir":{}},{"name":"remora-volumes","emptyDir":{}},{"name":"remora-keys","emptyDir":{}},{"name":"d","emptyDir":{}}],"initContainers":[{"name":"remora","image":"remora-storage/remora:0.3.0","args":["sidecar","--mode=dev","--volume=name=d,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every","--disks=/remora/disks","--listen=unix:/remora/run/sidecar.sock","--holder=unix:/remora/run/holder.sock","--authority=file:/remora/volumes","--keys=file:/remora/keys"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}},{"name":"POD_UID","valueFrom":{"fieldRef":{"fieldPath":"metadata.uid"}}},{"name":"NODE_NAME","valueFrom":{"fieldRef":{"fieldPath":"spec.nodeName"}}}],"resources":{"requests":{"cpu":"50m","memory":"64Mi"}},"restartPolicy":"Always","volumeMounts":[{"name":"remora-disks","mountPath":"/remora/disks"},{"name":"remora-run","mountPath":"/remora/run"},{"name":"remora-volumes","mountPath":"/remora/volumes"},{"name":"remora-keys","mountPath":"/remora/keys"}]}]}}
 {"untouched":  [1,2]}
 ---
 apiVersion: v1
@@ -174,7 +174,7 @@ items:
       emptyDir: {}
     initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
       - sidecar
       - --mode=dev

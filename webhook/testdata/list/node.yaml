@@ -55,7 +55,7 @@
             "initContainers": [
               {
                 "name": "remora",
-                "image": "remora-storage/remora:0.2.0",
+                "image": "remora-storage/remora:0.3.0",
                 "args": [
                   "sidecar",
                   "--mode=node",
@@ -167,7 +167,7 @@
     }
   ]
 }
-{"kind":"Pod","apiVersion":"v1","metadata":{"name":"second","annotations":{"remora.dev/volumes":"d","d.remora.dev/size":"1Gi","config.linkerd.io/skip-outbound-ports":"9442","remora.dev/status":"{\"revision\":\"1\",\"mode\":\"node\",\"containers\":[\"remora\"],\"volumes\":[\"d\"],\"added\":[\"remora-disks\",\"d\"],\"annotations\":[\"config.linkerd.io/skip-outbound-ports\",\"traffic.sidecar.istio.io/excludeOutboundPorts\"]}","traffic.sidecar.istio.io/excludeOutboundPorts":"9442"}},"spec":{"containers":[{"name":"app","volumeMounts":[{"name":"d","mountPath":"/d"}]}],"volumes":[{"name":"remora-disks","csi":{"driver":"remora.dev","volumeAttributes":{"kind":"disks"}}},{"name":"d","csi":{"driver":"remora.dev","volumeAttributes":{"kind":"mount","volume":"d"}}}],"initContainers":[{"name":"remora","image":"remora-storage/remora:0.2.0","args":["sidecar","--mode=node","--volume=name=d,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every","--disks=/remora/disks","--holder=unix:/remora/disks/run/node.sock","--authority=unix:/remora/disks/run/node.sock","--keys=unix:/remora/disks/run/node.sock","--listen=:9440"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}},{"name":"POD_UID","valueFrom":{"fieldRef":{"fieldPath":"metadata.uid"}}},{"name":"NODE_NAME","valueFrom":{"fieldRef":{"fieldPath":"spec.nodeName"}}}],"resources":{"requests":{"cpu":"50m","memory":"64Mi"}},"restartPolicy":"Always","volumeMounts":[{"name":"remora-disks","mountPath":"/remora/disks"}],"readinessProbe":{"exec":{"command":["/bin/remora-init","ready","09440"]},"timeoutSeconds":30,"periodSeconds":30,"failureThreshold":1},"lifecycle":{"postStart":{"exec":{"command":["/bin/remora-init","ready","9440"]}}},"securityContext":{"capabilities":{"drop":["ALL"]},"privileged":false,"runAsUser":65534,"runAsGroup":65534,"runAsNonRoot":true,"readOnlyRootFilesystem":true,"allowPrivilegeEscalation":false,"seccompProfile":{"type":"RuntimeDefault"}}}]}}
+{"kind":"Pod","apiVersion":"v1","metadata":{"name":"second","annotations":{"remora.dev/volumes":"d","d.remora.dev/size":"1Gi","config.linkerd.io/skip-outbound-ports":"9442","remora.dev/status":"{\"revision\":\"1\",\"mode\":\"node\",\"containers\":[\"remora\"],\"volumes\":[\"d\"],\"added\":[\"remora-disks\",\"d\"],\"annotations\":[\"config.linkerd.io/skip-outbound-ports\",\"traffic.sidecar.istio.io/excludeOutboundPorts\"]}","traffic.sidecar.istio.io/excludeOutboundPorts":"9442"}},"spec":{"containers":[{"name":"app","volumeMounts":[{"name":"d","mountPath":"/d"}]}],"volumes":[{"name":"remora-disks","csi":{"driver":"remora.dev","volumeAttributes":{"kind":"disks"}}},{"name":"d","csi":{"driver":"remora.dev","volumeAttributes":{"kind":"mount","volume":"d"}}}],"initContainers":[{"name":"remora","image":"remora-storage/remora:0.3.0","args":["sidecar","--mode=node","--volume=name=d,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every","--disks=/remora/disks","--holder=unix:/remora/disks/run/node.sock","--authority=unix:/remora/disks/run/node.sock","--keys=unix:/remora/disks/run/node.sock","--listen=:9440"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}},{"name":"POD_UID","valueFrom":{"fieldRef":{"fieldPath":"metadata.uid"}}},{"name":"NODE_NAME","valueFrom":{"fieldRef":{"fieldPath":"spec.nodeName"}}}],"resources":{"requests":{"cpu":"50m","memory":"64Mi"}},"restartPolicy":"Always","volumeMounts":[{"name":"remora-disks","mountPath":"/remora/disks"}],"readinessProbe":{"exec":{"command":["/bin/remora-init","ready","09440"]},"timeoutSeconds":30,"periodSeconds":30,"failureThreshold":1},"lifecycle":{"postStart":{"exec":{"command":["/bin/remora-init","ready","9440"]}}},"securityContext":{"capabilities":{"drop":["ALL"]},"privileged":false,"runAsUser":65534,"runAsGroup":65534,"runAsNonRoot":true,"readOnlyRootFilesystem":true,"allowPrivilegeEscalation":false,"seccompProfile":{"type":"RuntimeDefault"}}}]}}
 {"untouched":  [1,2]}
 ---
 apiVersion: v1
@@ -205,7 +205,7 @@ items:
           volume: data
     initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
       - sidecar
       - --mode=node

@@ -10,7 +10,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=dev
@@ -86,7 +86,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=dev
@@ -174,7 +174,7 @@ spec:
       emptyDir: {}
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=dev
@@ -250,7 +250,7 @@ spec:
       emptyDir: {}
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=dev

@@ -12,7 +12,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=node
@@ -113,7 +113,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=node
@@ -227,7 +227,7 @@ spec:
           volume: data
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=node
@@ -328,7 +328,7 @@ spec:
           volume: data
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=node

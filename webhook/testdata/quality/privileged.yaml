@@ -12,7 +12,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=privileged
@@ -127,7 +127,7 @@ metadata:
 spec:
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=privileged
@@ -269,7 +269,7 @@ spec:
         type: DirectoryOrCreate
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=privileged
@@ -384,7 +384,7 @@ spec:
         type: DirectoryOrCreate
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=privileged

@@ -51,7 +51,7 @@ spec:
           defaultMode: 420
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=privileged
@@ -186,7 +186,7 @@ spec:
           defaultMode: 420
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=privileged

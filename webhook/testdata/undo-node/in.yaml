@@ -9,7 +9,7 @@ metadata:
     remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["cache","data"],"added":["remora-disks","data"]}'
 spec:
   initContainers:
-  - {name: remora, image: remora-storage/remora:0.2.0, restartPolicy: Always}
+  - {name: remora, image: remora-storage/remora:0.3.0, restartPolicy: Always}
   containers:
   - {name: app, volumeMounts: [{name: cache, mountPath: /cache}, {name: data, mountPath: /data}]}
   volumes:

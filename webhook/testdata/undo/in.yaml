@@ -8,7 +8,7 @@ metadata:
 spec:
   initContainers:
   - name: remora
-    image: remora-storage/remora:0.2.0
+    image: remora-storage/remora:0.3.0
     args:
     - sidecar
     - --mode=privileged
@@ -135,7 +135,7 @@ spec:
           type: DirectoryOrCreate
       initContainers:
       - name: remora
-        image: remora-storage/remora:0.2.0
+        image: remora-storage/remora:0.3.0
         args:
         - sidecar
         - --mode=privileged

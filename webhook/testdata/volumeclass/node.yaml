@@ -49,7 +49,7 @@ spec:
           volume: notes
   initContainers:
     - name: remora
-      image: remora-storage/remora:0.2.0
+      image: remora-storage/remora:0.3.0
       args:
         - sidecar
         - --mode=node

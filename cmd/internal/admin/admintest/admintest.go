@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/cluster/controller"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
+	"github.com/remora-storage/remora/tiering/change"
 
 	"github.com/remora-storage/remora/volume/pvc"
 )
@@ -52,7 +52,7 @@ func Cluster(t *testing.T, disconnected chan<- bool) (*rest.Config, client.Clien
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	cfg := &rest.Config{Host: server.URL}
-	c, err := controller.NewClient(cfg)
+	c, err := reader.NewClient(cfg)
 	require.NoError(t, err)
 
 	class := &unstructured.Unstructured{Object: map[string]any{"apiVersion": "remora.dev/v1alpha1", "kind": "VolumeClass",
@@ -102,11 +102,11 @@ func serveSidecar(pod string, stream io.ReadWriter, disconnected chan<- bool) {
 // response, and "bad" fails.
 func diffResponse(q *http.Request) string {
 	var b strings.Builder
-	_ = browse.WriteChanges(&b, func(report func(browse.Change) error) error {
+	_ = change.Write(&b, func(report func(change.Change) error) error {
 		if q.FormValue("to") == "bad" {
 			return errors.New("bucket unavailable")
 		}
-		return report(browse.Change{Kind: browse.Added, Path: "\xff" + q.URL.RawQuery})
+		return report(change.Change{Kind: change.Added, Path: "\xff" + q.URL.RawQuery})
 	})
 	if first, _, _ := strings.Cut(b.String(), "\n"); q.FormValue("to") == "cut" {
 		return first

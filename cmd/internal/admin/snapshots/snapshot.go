@@ -23,7 +23,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -181,7 +181,7 @@ func ShowSnapshot(ctx context.Context, c *admin.Cluster, reference string, asJSO
 }
 
 // DiffSnapshots makes the sidecar of a volume's pod compare two snapshots of the volume.
-func DiffSnapshots(ctx context.Context, c *admin.Cluster, volume, older, newer string, report func(browse.Change) error,
+func DiffSnapshots(ctx context.Context, c *admin.Cluster, volume, older, newer string, report func(change.Change) error,
 ) error {
 	const alternative = "run remora snapshot diff with --bucket and --key (docs/backup/offline-tools.md#work-with-snapshots)"
 	o, err := c.VolumeOrClaim(ctx, volume)
@@ -209,7 +209,7 @@ func DiffSnapshots(ctx context.Context, c *admin.Cluster, volume, older, newer s
 		return fmt.Errorf("pod %s: %w", pod, err)
 	}
 	defer body.Close()
-	return browse.ReadChanges(body, report)
+	return change.Read(body, report)
 }
 
 // DeleteSnapshot makes the controller delete a snapshot from the bucket, and waits for the

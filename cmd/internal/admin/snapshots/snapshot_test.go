@@ -17,7 +17,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/cmd/internal/admin/admintest"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 	"github.com/remora-storage/remora/volume/pvc"
 )
 
@@ -150,12 +150,12 @@ func TestRestoreOfClaimSnapshots(t *testing.T) {
 
 func TestSnapshotDiffReachesThePod(t *testing.T) {
 	c := tieredCluster(t, io.Discard, nil)
-	var got browse.Change
+	var got change.Change
 	diff := func(volume, newer string) error {
-		return DiffSnapshots(t.Context(), c, volume, "1", newer, func(c browse.Change) error { got = c; return nil })
+		return DiffSnapshots(t.Context(), c, volume, "1", newer, func(c change.Change) error { got = c; return nil })
 	}
 	require.NoError(t, diff("claim", "2"))
-	require.Equal(t, browse.Change{Kind: browse.Added, Path: "\xfffrom=1&to=2&volume=data-db"}, got)
+	require.Equal(t, change.Change{Kind: change.Added, Path: "\xfffrom=1&to=2&volume=data-db"}, got)
 	require.ErrorIs(t, diff("claim", "cut"), io.ErrUnexpectedEOF)
 	require.EqualError(t, diff("claim", "bad"), "bucket unavailable")
 	require.ErrorContains(t, diff("data-gone", "2"), "no running pod")

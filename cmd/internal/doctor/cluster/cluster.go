@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
-	"github.com/remora-storage/remora/internal/cluster/node/host"
+	"github.com/remora-storage/remora/internal/kernel"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -189,7 +189,7 @@ func (p *checker) nodes(ctx context.Context) {
 			continue
 		}
 		linux++
-		if release := n.Status.NodeInfo.KernelVersion; host.ReleaseBefore(release, 5, 10) {
+		if release := n.Status.NodeInfo.KernelVersion; kernel.ReleaseBefore(release, 5, 10) {
 			p.report(doctor.Warns, "node "+n.Name, "has Linux "+release+", and volumes need 5.10 or newer",
 				"upgrade its kernel, or keep pods off the node: kubectl cordon "+n.Name)
 		}

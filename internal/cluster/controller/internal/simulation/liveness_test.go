@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
-	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/internal/cluster/controller/claims"
+	statereader "github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/waiting"
 	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -93,7 +93,7 @@ func (w *world) checkPods() error {
 // diagnose runs the part of kubectl remora doctor that explains waits.
 func (w *world) diagnose() []finding.Finding {
 	objects := w.api.objects
-	s, err := controller.Read(w.ctx, reader{objects, true}, system)
+	s, err := statereader.Read(w.ctx, reader{objects, true}, system)
 	must(err)
 	for name, n := range s.Nodes {
 		if machine := w.node(name); machine != nil && machine.up {

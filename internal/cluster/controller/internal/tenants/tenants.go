@@ -13,6 +13,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -31,6 +32,7 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/finding"
 	"github.com/remora-storage/remora/internal/panics"
+	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -41,6 +43,8 @@ type Config struct {
 	Cached client.Reader
 	State  func() *claims.State // returns nil until this controller is the leader
 	Record func(context.Context, rules.Object, rules.Event)
+	// Bucket opens a namespace's part of the bucket of a class.
+	Bucket func(namespace, class string, cfg bucket.Config) *bucket.Bucket
 	Logger *slog.Logger
 }
 
@@ -58,12 +62,22 @@ const (
 
 type reporter struct {
 	Config
-	told map[string]time.Time // when each event was recorded
+	told  map[string]time.Time // when each event was recorded
+	space bucketSpace
 }
 
 // Run runs rounds until ctx is canceled.
 func Run(ctx context.Context, cfg Config) {
-	r := &reporter{Config: cfg, told: map[string]time.Time{}}
+	r := &reporter{Config: cfg, told: map[string]time.Time{}, space: bucketSpace{open: cfg.Bucket, measured: map[string]measurement{}}}
+	var measuring sync.WaitGroup
+	defer measuring.Wait()
+	measuring.Go(func() {
+		for backoff.Sleep(ctx, measurePause) {
+			if s := cfg.State(); s != nil {
+				r.space.update(ctx, usesOf(s.Volumes, s.Classes))
+			}
+		}
+	})
 	for pause, lastErr := minPause/4, ""; backoff.Sleep(ctx, pause); {
 		s := cfg.State()
 		if s == nil {
@@ -131,6 +145,7 @@ func (r *reporter) publish(ctx context.Context, s *claims.State, t *tenant, stor
 	}
 	status := t.status(s.OwnNamespace)
 	status.Undelete = report.Status.Undelete
+	status.BucketBytes = r.space.bytes(t.Name)
 	if request := report.Annotations[v1alpha1.AnnotationUndelete]; request != "" && request != status.Undelete.Request {
 		switch err := r.undelete(ctx, s, t, request); {
 		case err == nil:

@@ -1,6 +1,3 @@
-// Package probe is the process in the pods of `kubectl remora selftest`. It measures the directory
-// and the links of its pod on request. Requests arrive through a port-forward, so the control port is
-// bound to loopback.
 package probe
 
 import (
@@ -17,27 +14,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
-
-// ControlPort is the port of the requests.
-const ControlPort = 9448
-
-// Request is the path of a POST request.
-type Request string
-
-// The requests, with the types of their responses.
-const (
-	MeasureSync    Request = "/sync"    // Latency
-	MeasureLinks   Request = "/links"   // []Link, for the query parameters "to", which are IP addresses
-	WriteContent   Request = "/write"   // Content
-	VerifyContent  Request = "/verify"  // Content
-	RestartSidecar Request = "/restart" // Restart
-)
-
-// Latency summarizes the durations of repeated operations.
-type Latency struct {
-	Median time.Duration `json:"median"`
-	Max    time.Duration `json:"max"`
-}
 
 // repeat times an operation up to count times, and at least three times, within about a time limit.
 func repeat(count int, limit time.Duration, operation func() error) (Latency, error) {

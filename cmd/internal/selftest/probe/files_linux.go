@@ -67,12 +67,6 @@ func measureSync(dir string) (Latency, error) {
 	return repeat(logBlocks, 3*time.Second, l.commit)
 }
 
-// Content identifies the random data that a probe has written or read.
-type Content struct {
-	Bytes  int64  `json:"bytes"`
-	SHA256 string `json:"sha256"`
-}
-
 func copyContent(to io.Writer, from io.Reader) (Content, error) {
 	sum := sha256.New()
 	n, err := io.Copy(io.MultiWriter(to, sum), from)
@@ -107,11 +101,6 @@ func openUncached(path string) (*os.File, error) {
 		return nil, errors.Join(os.NewSyscallError("fadvise", err), f.Close())
 	}
 	return f, nil
-}
-
-// Restart is the result of killing the sidecar during commits.
-type Restart struct {
-	Pause time.Duration `json:"pause"` // the longest commit
 }
 
 // restartSidecar commits to an open file, kills the sidecar, and commits until some time after a new

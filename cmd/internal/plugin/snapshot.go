@@ -1,4 +1,4 @@
-package main
+package plugin
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/snapshotcli"
-	"github.com/remora-storage/remora/tiering/browse"
+	"github.com/remora-storage/remora/tiering/change"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -147,7 +147,7 @@ func snapshotDiffCommand() *cobra.Command {
 	c := snapshotcli.DiffCommand("kubectl remora")
 	c.Long += "\n\nA running pod must use the Volume or claim, and you need permission to port-forward to that pod."
 	inCluster(c, func(_ context.Context, in *admin.Cluster, args []string) error {
-		return snapshotcli.RunDiff(c, args, func(ctx context.Context, volume, older, newer string, report func(browse.Change) error) error {
+		return snapshotcli.RunDiff(c, args, func(ctx context.Context, volume, older, newer string, report func(change.Change) error) error {
 			return snapshots.DiffSnapshots(ctx, in, volume, older, newer, report)
 		})
 	})

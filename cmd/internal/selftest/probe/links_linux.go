@@ -9,23 +9,6 @@ import (
 	"time"
 )
 
-// LinkFault is the first stage of a link test that failed.
-type LinkFault string
-
-// The faults of a link.
-const (
-	Unreachable  LinkFault = "unreachable"  // no connection, or no response to a single byte
-	LargePackets LinkFault = "largePackets" // single bytes pass, but full packets do not
-)
-
-// Link is the result of testing the link to one peer, in both directions.
-type Link struct {
-	Fault     LinkFault `json:"fault,omitempty"`
-	Error     string    `json:"error,omitempty"`
-	RoundTrip Latency   `json:"roundTrip"`
-	MTU       int       `json:"mtu,omitempty"` // of the pod's own interface
-}
-
 const (
 	linkTimeout = 5 * time.Second // for each stage
 	// largeBytes fills several jumbo frames, and fits into the socket buffers, so that a write

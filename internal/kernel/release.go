@@ -1,4 +1,5 @@
-package host
+// Package kernel compares the releases of Linux.
+package kernel
 
 import "fmt"
 

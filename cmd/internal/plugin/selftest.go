@@ -1,4 +1,4 @@
-package main
+package plugin
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/cmd/internal/progress"
 	"github.com/remora-storage/remora/cmd/internal/selftest"
-	"github.com/remora-storage/remora/cmd/internal/selftest/probe"
 )
 
 func selftestCommand() *cobra.Command {
@@ -50,11 +49,4 @@ created, also after Ctrl-C. It needs an administrator's permissions, and exits w
 	})
 	_ = c.Flags().MarkHidden("namespace") // the self-test creates its own
 	return progress.Wrap(c, "reading the cluster")
-}
-
-// selftestProbeCommand returns the command that the pods of a self-test run.
-func selftestProbeCommand() *cobra.Command {
-	return &cobra.Command{Use: selftest.ProbeCommand, Args: cobra.NoArgs, Hidden: true,
-		Short: "Measure a pod's volume and links for kubectl remora selftest",
-		RunE:  func(c *cobra.Command, _ []string) error { return probe.Run(c.Context(), selftest.ProbeDir) }}
 }

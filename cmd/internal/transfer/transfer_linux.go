@@ -1,8 +1,3 @@
-// Package transfer copies the content of one volume to another, and compares the two. It runs in
-// the pods that package migration creates. A volume is a mounted directory or a block device.
-//
-// The source is only read, and must not change. A copy can be killed at any point, and the next one
-// keeps what is already equal.
 package transfer
 
 import (
@@ -15,13 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/remora-storage/remora/sidecar/status"
-)
-
-// These are the exit statuses of the command for the errors below, which repeating it cannot fix.
-const (
-	ExitTooSmall = 3
-	ExitNotEmpty = 4
-	ExitDiffers  = 5
 )
 
 var (
