@@ -1,5 +1,5 @@
 # A volume whose packs in the bucket are verified every week, at up to 32 MiB/s.
-# In a cluster, add spec.bucket to the class; see docs/backup/bucket-scrub.md.
+# In a cluster, add spec.bucket to the class; see docs/backup/verify-and-repair.md#the-bucket-scrub.
 #     make dev F=examples/bucket-scrub.yaml
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

@@ -1,4 +1,4 @@
-# Snapshots every volume of the class, in all namespaces, each night. See docs/backup/scheduled-backups.md.
+# Snapshots every volume of the class, in all namespaces, each night. See docs/backup/snapshots.md#schedules.
 # It uses the local bucket. For an object store, see docs/backup/snapshots.md.
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

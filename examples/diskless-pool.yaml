@@ -1,5 +1,5 @@
 # Three storage nodes hold the replicas, and pods on any other node get remote mounts
-# (docs/use/remote-mounts.md). Label the storage nodes first:
+# (docs/use/shared-volumes.md#remote-mounts). Label the storage nodes first:
 #   kubectl label nodes NODE1 NODE2 NODE3 example.com/pool=storage
 apiVersion: remora.dev/v1alpha1
 kind: VolumeClass

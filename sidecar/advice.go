@@ -46,5 +46,5 @@ func (v *volume) withCheckAdvice(err error) error {
 		}
 	}
 	return fmt.Errorf("%w; the volume's data was not modified; back up %s, run `remora check %s`, "+
-		"and see docs/backup/offline-tools.md#check-a-disk", err, dir, dir)
+		"and see docs/backup/verify-and-repair.md#check-a-disk", err, dir, dir)
 }

@@ -46,7 +46,7 @@ func (v *volume) openDevice(ctx context.Context) error {
 	case v.binding.Object().FSType != "":
 		err = &block.Error{Reason: block.Damaged, Message: "the Volume is recorded as formatted with " +
 			v.binding.Object().FSType + ", but this replica has no file system; refusing to format it again: " +
-			"keep the Volume, run `remora check` on each replica (docs/backup/offline-tools.md#check-a-disk), " +
+			"keep the Volume, run `remora check` on each replica (docs/backup/verify-and-repair.md#check-a-disk), " +
 			"and restore a snapshot under a new name if no replica has the file system"}
 	}
 	if err != nil {

@@ -17,10 +17,10 @@ import (
 )
 
 // TestEveryClaimFieldIsDocumented fails when k8s.io/api gains a claim-related field that
-// docs/use/migrating.md does not list. Honor or reject the new field in claimfields.go, and add it
+// docs/reference/replaced-claims.md does not list. Honor or reject the new field in claimfields.go, and add it
 // to the table.
 func TestEveryClaimFieldIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/use/migrating.md")
+	page, err := os.ReadFile("../docs/reference/replaced-claims.md")
 	require.NoError(t, err)
 	rows := map[string]string{} // the first column of the table under each heading
 	heading := ""
@@ -49,7 +49,7 @@ func TestEveryClaimFieldIsDocumented(t *testing.T) {
 		for f := range reflect.TypeOf(c.object).Fields() {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if name != "" && name != "spec" {
-				require.Regexp(t, "`"+c.prefix+name+"[`.]", rows[c.heading], "docs/use/migrating.md, %q: %T.%s", c.heading, c.object, f.Name)
+				require.Regexp(t, "`"+c.prefix+name+"[`.]", rows[c.heading], "docs/reference/replaced-claims.md, %q: %T.%s", c.heading, c.object, f.Name)
 			}
 		}
 	}

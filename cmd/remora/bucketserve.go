@@ -18,7 +18,7 @@ func bucketServeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --dir DIR",
 		Short: "Serve a directory as a bucket",
-		Long: `Serve a directory as a bucket for Remora (docs/backup/local-bucket.md). The Helm value localBucket runs this
+		Long: `Serve a directory as a bucket for Remora (docs/backup/bucket.md#the-local-bucket). The Helm value localBucket runs this
 command in the cluster. Run it yourself to read a copy of that bucket, or to keep snapshots on a NAS.
 
 The server accepts the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It acknowledges a write

@@ -14,7 +14,7 @@ import (
 )
 
 // errFindings makes `remora check` exit with status 1 after it has printed its findings.
-var errFindings = errors.New("a replica is corrupt or could not be checked: see the findings above, and docs/backup/offline-tools.md#check-a-disk")
+var errFindings = errors.New("a replica is corrupt or could not be checked: see the findings above, and docs/backup/verify-and-repair.md#check-a-disk")
 
 func checkCommand() *cobra.Command {
 	var cfg check.Config

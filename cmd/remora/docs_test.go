@@ -164,7 +164,7 @@ func unknown(words []string) string {
 
 // flagTables maps each documentation page with a table of flags to the command that the table
 // describes.
-var flagTables = map[string]string{"docs/develop/dev.md": "dev", "docs/backup/offline-tools.md": "dump"}
+var flagTables = map[string]string{"docs/develop/dev.md": "dev", "docs/backup/verify-and-repair.md": "dump"}
 
 // TestFlags checks that each documented table lists exactly the flags of its command, with the
 // correct defaults.

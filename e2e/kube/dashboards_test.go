@@ -25,7 +25,7 @@ import (
 // specify. It also checks that the overview and the metrics name the claim, its workload and its bucket space.
 func TestDashboards(t *testing.T) {
 	s := newFaultySpace(t)
-	s.annotateNamespace(v1alpha1.AnnotationBudget, "1Gi")
+	s.annotateNamespace(v1alpha1.AnnotationBudget, "10Gi")
 	s.backedClass(newBackup(t), "")
 	s.applyBacked(statefulSet("db", 1, shell("app", "data",
 		"while :; do echo x >>/data/f; sync /data/f; dd if=/data/f of=/dev/null iflag=direct; ls /data/$RANDOM; sleep 0.2; done")), s.name, "")

@@ -21,7 +21,7 @@ type selection struct {
 }
 
 func (s *selection) register() {
-	flag.BoolVar(&s.ci, "ci", false, "run the tests that are bold in docs/develop/testing.md, unless -run is set")
+	flag.BoolVar(&s.ci, "ci", false, "run the tests that are bold in e2e/GUARANTEES.md, unless -run is set")
 	flag.Var(&s.turn, "turn", "with -ci, run only the core tests and part `i` of the others")
 	flag.Var(&s.shard, "shard", "run part `i/n` of the suite, unless -run is set")
 }

@@ -31,7 +31,7 @@ var suiteSkip = flag.String("suite-skip", "", "regular expression that excludes 
 // driverCases matches the storage cases. The suite's binary also links tests of the kubelet.
 const driverCases = `External Storage .*`
 
-// excludedCases are not run; docs/develop/testing.md#kubernetes-external-storage-suite gives the
+// excludedCases are not run; e2e/README.md#kubernetes-external-storage-suite gives the
 // reasons.
 const excludedCases = `should provision storage with any volume data source|` +
 	`should block a second pod from using an in-use ReadWriteOncePod volume on the same node`

@@ -23,7 +23,7 @@ import (
 const limit = 5 * time.Minute
 
 var (
-	section = regexp.MustCompile(`(?s)\n## On one machine\n(.*?)\n## `)
+	section = regexp.MustCompile(`(?s)\n## (?:On one machine|Inject failures)\n(.*?)\n## `)
 	command = regexp.MustCompile(`(?m)^    (.*?)(?:  +# (.*))?$`)
 	mounted = regexp.MustCompile(`mounted at ([^\s:]+)[.:]`)
 
@@ -32,7 +32,7 @@ var (
 	pidOfPod = regexp.MustCompile(`(?m)^db-0 +\S+ +(\d+) +data-db-0 .*/3\b`)
 )
 
-// TestOneMachine starts `make dev`, runs the README's commands for the second terminal, and
+// TestOneMachine starts `make dev`, runs the manual's commands for the second terminal, and
 // restarts `make dev`. All commands must succeed. The test skips `make test`, which the same
 // section also lists.
 func TestOneMachine(t *testing.T) {
@@ -41,7 +41,11 @@ func TestOneMachine(t *testing.T) {
 	require.NoError(t, err)
 	found := section.FindSubmatch(page)
 	require.NotNil(t, found, "README.md has no section `On one machine`")
-	lines := command.FindAllStringSubmatch(string(found[1]), -1)
+	page, err = os.ReadFile("../../docs/develop/dev.md")
+	require.NoError(t, err)
+	failures := section.FindSubmatch(page)
+	require.NotNil(t, failures, "docs/develop/dev.md has no section `Inject failures`")
+	lines := command.FindAllStringSubmatch(string(found[1])+string(failures[1]), -1)
 	require.Greater(t, len(lines), 5, "the section has no commands")
 	require.Equal(t, "make dev", lines[0][1])
 	require.Equal(t, "make test", lines[1][1])
@@ -65,7 +69,7 @@ func TestOneMachine(t *testing.T) {
 	}
 	require.NotEmpty(t, clones)
 	u.stop(t)
-	u.start(t, where[1]) // the README states that the data survives a restart
+	u.start(t, where[1]) // the manual states that the data survives a restart
 	u.run(t, clones)
 	u.stop(t)
 }

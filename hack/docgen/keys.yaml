@@ -66,7 +66,7 @@
       text: 'The claim or volume ID in another cluster that a new claim follows as a [standby](../backup/standby.md).'
     revert:
       kind: annotation
-      text: 'Requests a [revert](../backup/revert.md). Also on Volumes.'
+      text: 'Requests a [revert](../backup/restore-and-clone.md#revert-in-place). Also on Volumes.'
     revert-with:
       kind: annotation
       text: 'Further claims or Volumes that are reverted together with this one.'
@@ -189,7 +189,7 @@
       text: 'The ConfigMap asks the controller for the snapshots of a deleted namespace.'
     selftest:
       kind: label of a namespace
-      text: 'The namespace belongs to a [self-test](../start/selftest.md).'
+      text: 'The namespace belongs to a [self-test](../start/production.md#test-your-cluster).'
       unlisted: true
     migration:
       kind: label and annotation

@@ -1,9 +1,9 @@
 // Command docgen generates the manual's reference tables:
 //
 //   - docs/reference/metrics.md, from the metrics that Remora's binaries register with Prometheus
-//   - the event reasons in docs/operate/troubleshooting.md, from the source code and reasons.yaml
+//   - the event reasons in docs/reference/events.md, from the source code and reasons.yaml
 //   - docs/reference/defaults.md, from the binaries' flags and the chart's values.yaml
-//   - the table in docs/operate/volume-operations.md, from package volume
+//   - the table in docs/reference/operations.md, from package volume
 //   - docs/reference/resources.md, from the CRDs
 //   - docs/reference/labels-and-annotations.md, from the source code and keys.yaml
 //   - docs/reference/commands.md, from the binaries' help
@@ -58,8 +58,8 @@ func run(args []string) error {
 		rewrite(filepath.Join(root, "docs/reference/labels-and-annotations.md"), from.render),
 		rewrite(filepath.Join(root, "docs/reference/commands.md"), from.render),
 		rewrite(filepath.Join(root, "docs/reference/metrics.md"), func(page string) (string, error) { return renderTables(page, metrics) }),
-		rewrite(filepath.Join(root, "docs/operate/troubleshooting.md"), from.render),
-		rewrite(filepath.Join(root, "docs/operate/volume-operations.md"), from.render),
+		rewrite(filepath.Join(root, "docs/reference/events.md"), from.render),
+		rewrite(filepath.Join(root, "docs/reference/operations.md"), from.render),
 		rewrite(filepath.Join(root, "docs/reference/defaults.md"), from.render))
 }
 

@@ -29,7 +29,7 @@ func reasonTables(descriptions []byte, reported []string) (string, error) {
 	}
 	var tables, described []string
 	for _, g := range groups {
-		rows := []string{"### " + g.Title, "", "| reason | meaning and action |", "|---|---|"}
+		rows := []string{"## " + g.Title, "", "| reason | meaning and action |", "|---|---|"}
 		for _, key := range slices.Sorted(maps.Keys(g.Reasons)) {
 			names := strings.Split(key, ", ")
 			described = append(described, names...)

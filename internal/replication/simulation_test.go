@@ -40,7 +40,7 @@ var (
 )
 
 // TestSimulation runs replica groups in one process, each determined by a seed (see
-// docs/develop/testing.md). Disks lose unsynced data; the network drops, delays, duplicates and reorders
+// e2e/README.md). Disks lose unsynced data; the network drops, delays, duplicates and reorders
 // messages; clocks jump; and owners start, crash and restart. The real code runs from the owner's
 // Append down to the disk calls. Only time, randomness, the network and the disk are simulated.
 //

@@ -27,7 +27,7 @@ overcommit: null
 # over 85% full and to restore zone spread, selectors and tags; or "even", to also even out the disks.
 rebalance: pressure
 # Whether the scheduler keeps the first pod of a claim off nodes without space. Set it to false for a
-# Cluster Autoscaler that then adds no node for such a pod (docs/operate/node-pools.md).
+# Cluster Autoscaler that then adds no node for such a pod (docs/operate/placement.md#node-pools).
 storageCapacity: true
 # Whether remora is the cluster's default StorageClass (docs/start/install.md#make-remora-the-default).
 defaultStorageClass: false
@@ -140,7 +140,7 @@ webhookArgs: []
 monitoring: true
 # The labels by which your Prometheus selects monitors and alerts, such as {release: prometheus}.
 monitoringLabels: {}
-# A bucket inside the cluster, so that snapshots need no object store (docs/backup/local-bucket.md). The
+# A bucket inside the cluster, so that snapshots need no object store (docs/backup/bucket.md#the-local-bucket). The
 # classes replicated and witnessed then use it, and so does a class named default in `classes`.
 localBucket:
   enabled: false

@@ -50,7 +50,7 @@ func examineLocalBucket(s *rules.State) []doctor.Finding {
 	}
 	f := doctor.Finding{Level: doctor.Warns, About: "local bucket",
 		Text: "it is not an off-site backup: the snapshots of the classes " + strings.Join(classes, ", ") + " are stored at this site",
-		Fix:  "for data that must survive the loss of the cluster, use a class with spec.bucket.url, or Velero (docs/backup/local-bucket.md)"}
+		Fix:  "for data that must survive the loss of the cluster, use a class with spec.bucket.url, or Velero (docs/backup/bucket.md#the-local-bucket)"}
 	return []doctor.Finding{f}
 }
 

@@ -40,7 +40,7 @@ func (r ScrubResults) Warning(v v1alpha1.SnapshotVolume) string {
 		return ""
 	}
 	return MemberName(v) + " may use packs that are missing or corrupt in the bucket; reads of their data would fail " +
-		"with EIO (docs/backup/bucket-scrub.md)"
+		"with EIO (docs/backup/verify-and-repair.md#the-bucket-scrub)"
 }
 
 // MemberName returns the name by which users refer to one volume's snapshot.

@@ -21,7 +21,7 @@ func snapshotRevertCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "revert (VOLUME@SNAPSHOT | SNAPSHOT | VOLUME... --at TIME)",
 		Short: "Revert volumes in place to a snapshot or a point in time",
-		Long: `Revert a volume, or all volumes of a snapshot, in place (docs/backup/revert.md). The claims stay bound.
+		Long: `Revert a volume, or all volumes of a snapshot, in place (docs/backup/restore-and-clone.md#revert-in-place). The claims stay bound.
 
 The revert begins when the pods that use the volumes have ended, and new pods wait until it is complete.
 Remora first stores the current data as a snapshot named before-revert-TIME. To undo the revert, revert

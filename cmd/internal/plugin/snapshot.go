@@ -92,7 +92,7 @@ administrator's permissions.`,
 func snapshotCoverageCommand() *cobra.Command {
 	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes that have no snapshot, or an overdue one",
 		Long: `List the volumes that have no stored snapshot, or whose scheduled snapshot is overdue, with the reason
-(docs/backup/scheduled-backups.md). It covers all namespaces, unless you name one. Volumes that have no data
+(docs/backup/snapshots.md#schedules). It covers all namespaces, unless you name one. Volumes that have no data
 of their own, such as claims that were never mounted and standbys, are not counted.`,
 		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
 	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "check all namespaces, which is the default without -n")

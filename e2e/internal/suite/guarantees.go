@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	page    = "docs/develop/testing.md"
-	heading = "### In Kubernetes"
+	page    = "e2e/GUARANTEES.md"
+	heading = "## In Kubernetes"
 )
 
-// guarantee is a row of the table in docs/develop/testing.md.
+// guarantee is a row of the table in e2e/GUARANTEES.md.
 type guarantee struct {
 	text  string
 	tests []reference
@@ -66,7 +66,7 @@ func parseGuarantees(text string) (all []guarantee) {
 }
 
 // InCI returns the tests and subtests of the suite that CI runs: those in bold in
-// docs/develop/testing.md.
+// e2e/GUARANTEES.md.
 func InCI(root string) (names []string, err error) {
 	all, err := readGuarantees(root)
 	for _, g := range all {

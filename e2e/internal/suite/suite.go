@@ -1,5 +1,5 @@
 // Package suite selects tests of e2e/kube without a cluster: the subset that CI runs, which
-// docs/develop/testing.md defines, and the shards of the whole suite.
+// e2e/GUARANTEES.md defines, and the shards of the whole suite.
 package suite
 
 import (

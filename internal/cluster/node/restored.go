@@ -36,7 +36,7 @@ func (ad *admitter) checkRestored(ctx context.Context, pod *corev1.Pod, o *v1alp
 	return refuse(volume.ReasonRestoredWithoutData, codes.FailedPrecondition, "%s was restored by a backup tool, but the "+
 		"data of volume %s was not, so the pod waits; fix: kubectl remora undelete -n %s %s, or annotate the pod template "+
 		"with %[2]s.%[5]s/from: \"@latest\"; then delete the pod. Both need the original namespace. Otherwise, or to "+
-		"start empty, see docs/backup/restore-and-clone.md#velero",
+		"start empty, see docs/backup/velero.md",
 		evidence, v.Name, pod.Namespace, name, spec.Domain)
 }
 

@@ -95,7 +95,7 @@ func fixOf(event string) string {
 	case "DiskFailed", "DiskDamaged":
 		return "see docs/operate/troubleshooting.md#a-block-backed-volume-fails"
 	case "ReplicaFailed":
-		return "check the disk of the node that the message names (docs/backup/offline-tools.md#check-a-disk)"
+		return "check the disk of the node that the message names (docs/backup/verify-and-repair.md#check-a-disk)"
 	}
-	return "correct what the message names; see " + shell.Word(event) + " in docs/operate/troubleshooting.md#event-reasons"
+	return "correct what the message names; see " + shell.Word(event) + " in docs/reference/events.md"
 }

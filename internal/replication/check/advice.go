@@ -8,7 +8,7 @@ import (
 )
 
 // These constants hold the advice for each class of finding. No advice deletes data that can still
-// be read. e2e/checkadvice_test.go follows each piece of advice, and docs/backup/offline-tools.md#check-a-disk has the details.
+// be read. e2e/checkadvice_test.go follows each piece of advice, and docs/backup/verify-and-repair.md#check-a-disk has the details.
 const (
 	// noAdvice is used for a finding that is not corruption, or whose own text includes the fix.
 	noAdvice = ""

@@ -45,7 +45,7 @@ name ends in a hash of its disk's path. */}}
       {{- $_ := set $local .metadata.name true }}
     {{- end }}
   {{- end }}
-  {{- $fix := "fix: keep it enabled, give the class another spec.bucket, and run `kubectl remora snapshot move`; or, to leave the snapshots behind, set the class's annotation remora.dev/bucket-moved to none (docs/backup/local-bucket.md)" }}
+  {{- $fix := "fix: keep it enabled, give the class another spec.bucket, and run `kubectl remora snapshot move`; or, to leave the snapshots behind, set the class's annotation remora.dev/bucket-moved to none (docs/backup/bucket.md#the-local-bucket)" }}
   {{- range (lookup "remora.dev/v1alpha1" "Snapshot" "" "").items }}
     {{- if hasKey $local (dig "status" "class" "" .) }}
       {{- fail (printf "localBucket.enabled: the local bucket has the only copy of Snapshot %s/%s, of class %s; %s" .metadata.namespace .metadata.name .status.class $fix) }}

@@ -1,5 +1,5 @@
 {{- with .Values.localBucket }}{{ if .enabled }}
-{{- /* The bucket inside the cluster (docs/backup/local-bucket.md). An upgrade keeps the credentials and the certificate. */}}
+{{- /* The bucket inside the cluster (docs/backup/bucket.md#the-local-bucket). An upgrade keeps the credentials and the certificate. */}}
 {{- $host := "remora-bucket.remora-bucket.svc" }}
 {{- $secret := get (lookup "v1" "Secret" "remora-bucket" "remora-bucket-server") "data" }}
 {{- if not $secret }}

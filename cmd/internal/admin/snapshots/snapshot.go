@@ -183,7 +183,7 @@ func ShowSnapshot(ctx context.Context, c *admin.Cluster, reference string, asJSO
 // DiffSnapshots makes the sidecar of a volume's pod compare two snapshots of the volume.
 func DiffSnapshots(ctx context.Context, c *admin.Cluster, volume, older, newer string, report func(change.Change) error,
 ) error {
-	const alternative = "run remora snapshot diff with --bucket and --key (docs/backup/offline-tools.md#work-with-snapshots)"
+	const alternative = "run remora snapshot diff with --bucket and --key (docs/backup/verify-and-repair.md#work-with-snapshots)"
 	o, err := c.VolumeOrClaim(ctx, volume)
 	if err != nil {
 		return err

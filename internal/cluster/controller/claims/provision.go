@@ -75,7 +75,7 @@ func (p *pass) provision(c *corev1.PersistentVolumeClaim) {
 	case o == nil && v.Bucket.From == "" && source.Kind == "" && !standby && p.awaitsData(c):
 		p.warn(c, volume.ReasonRestoredWithoutData, "a backup tool restored the claim, but not its data; fix: annotate the "+
 			"claim with %s/from=@latest to restore a snapshot, and delete its pod. To recover the deleted volume or to start empty, see "+
-			"docs/backup/restore-and-clone.md#velero", spec.Domain)
+			"docs/backup/velero.md", spec.Domain)
 	case o == nil:
 		if p.admit(c, nameFor(c), v.Size, "ProvisioningFailed") {
 			o = p.newVolume(c, v, source, sc.Parameters[spec.ParameterKeepFor])
