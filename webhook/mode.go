@@ -69,6 +69,8 @@ type Config struct {
 	AllowedImages []string
 	// SELinuxLevel is given to each pod that uses a claim and has no level. Empty means that none is.
 	SELinuxLevel string
+	// Workload is the KIND/NAME of what has created the pod, for its telemetry. It is empty for a template.
+	Workload string
 }
 
 // Allows reports whether a sidecar may use the image.

@@ -106,9 +106,6 @@ func Patch(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config, live Live)
 	if s.NeedsSidecar() {
 		c := sidecar(s, m, cfg, &out.Spec)
 		granted.keep(&c)
-		if workload := spec.WorkloadOf(&out.ObjectMeta); workload != "" {
-			c.Env = append(c.Env, corev1.EnvVar{Name: spec.WorkloadVariable, Value: workload})
-		}
 		out.Spec.InitContainers = append([]corev1.Container{c}, out.Spec.InitContainers...)
 		now.Containers = []string{ContainerName}
 		if port := choosePort(s, &out.Spec); port != Port && m != Dev && !out.Spec.HostNetwork {

@@ -103,6 +103,9 @@ func environment(cfg Config) []corev1.EnvVar {
 		field("POD_UID", "metadata.uid"),
 		field("NODE_NAME", "spec.nodeName"),
 	}
+	if cfg.Workload != "" {
+		env = append(env, corev1.EnvVar{Name: spec.WorkloadVariable, Value: cfg.Workload})
+	}
 	if cfg.LogLevel != "" {
 		env = append(env, corev1.EnvVar{Name: spec.LogLevelVariable, Value: cfg.LogLevel})
 	}

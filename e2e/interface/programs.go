@@ -22,7 +22,7 @@ func programs(dir string, s *source, l list) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	build := exec.Command("go", "build", "-trimpath", "-o", tmp+"/", "./cmd/remora", "./cmd/remora-cluster")
+	build := exec.Command("go", "build", "-trimpath", "-o", tmp+"/", "./cmd/remora", "./cmd/remora-cluster", "./cmd/remora-init")
 	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the programs: %w\n%s", err, out)

@@ -3,6 +3,7 @@
 package kube
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -35,6 +36,10 @@ func TestManualFirstTrace(t *testing.T) {
 	u.env = append(u.env, u.env[len(u.env)-1]+":"+helmDir, "EXAMPLES="+u.dir, "CHART="+filepath.Join(u.k.root, "manifests", "chart"))
 	u.helm("install", "remora", "manifests/chart", "--create-namespace", "--wait", "--set", "image="+*remoraName)
 
+	t.Cleanup(func() {
+		_, err := u.k.run(context.WithoutCancel(t.Context()), "", "delete", "--ignore-not-found", "namespace/notes", "namespace/tracing")
+		require.NoError(t, err)
+	})
 	u.step("1. Start Jaeger", "create namespace").run()
 	u.step("1. Start Jaeger", "apply").run()
 	u.step("1. Start Jaeger", "rollout status").run()

@@ -34,7 +34,7 @@ func TestReasonTables(t *testing.T) {
 	reported := listing("reason Aborted = reported\nreason Busy = reported\nreason Waits = reported\nroute / = served\n").reasons()
 	text, err := reasonTables([]byte(descriptions), reported)
 	require.NoError(t, err)
-	require.Equal(t, "### Pods\n\n| reason | meaning and action |\n|---|---|\n| `Aborted` | Restart. |\n| `Busy`, `Waits` | Wait. |", text)
+	require.Equal(t, "## Pods\n\n| reason | meaning and action |\n|---|---|\n| `Aborted` | Restart. |\n| `Busy`, `Waits` | Wait. |", text)
 
 	_, err = reasonTables([]byte(descriptions+"- {title: Claims, reasons: {Busy: Again.}}"), []string{"Busy", "New", "Waits"})
 	require.ErrorContains(t, err, "reason New has no description")

@@ -67,6 +67,7 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	claimReader := &claims{live: h.places.live, namespace: req.Namespace}
 	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
 		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding, Provisioned: provisioned.list()}
+	options.Config.Workload = spec.WorkloadOf(&object.Metadata)
 	if h.selinuxLevels {
 		options.Config.SELinuxLevel = webhook.SELinuxLevelOf(req.Namespace)
 	}

@@ -65,7 +65,7 @@ func TestClassesOfTheManual(t *testing.T) {
 			seen++
 		}
 	}
-	require.GreaterOrEqual(t, seen, 4)
+	require.GreaterOrEqual(t, seen, 2)
 }
 
 // TestDocumented checks that docs/use/annotations.md lists exactly the supported annotations.

@@ -61,6 +61,8 @@ func (p *pod) Get(_ context.Context, pod, path string) ([]byte, error) {
 		return nil, errors.New("connection refused")
 	case q.URL.Path == "/snapshots":
 		return []byte(`[{"number": 7, "phase": "stored", "automatic": true, "pins": [{"id": "a"}], "bytes": 3145728}]`), nil
+	case q.URL.Path == "/paths":
+		return []byte(`{"1": "/base/wal"}`), nil
 	case q.URL.Path == "/traces":
 		p.r.ServeTraces(w, q)
 	default:
@@ -125,7 +127,7 @@ func TestPage(t *testing.T) {
 	for _, text := range []string{
 		"<h1>&lt;img src=x&gt;", "requests wait for the disk of a peer", "is Syncing", "<td>4711", "3.0 MiB",
 		">automatic<", ">pinned<", "5.0 MiB only in the bucket",
-		"fsync 300ms", "margin-left:5.0%;width:90.0%", `href="http://jaeger/trace/`, "1 between 262ms and 524ms, 1m0s ago",
+		"fsync /base/wal 300ms", "margin-left:5.0%;width:90.0%", `href="http://jaeger/trace/`, "1 between 262ms and 524ms, 1m0s ago",
 	} {
 		require.Contains(t, one, text)
 	}
