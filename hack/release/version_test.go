@@ -31,7 +31,7 @@ func TestOneVersion(t *testing.T) {
 	for name, want := range map[string]string{
 		"manifests/chart/Chart.yaml":  "\nversion: " + treeVersion + "\nappVersion: " + treeVersion + "\n",
 		"manifests/chart/values.yaml": "\nimage: " + r.image() + "\n",
-		"docs/operate/upgrade.md":     "\n| " + treeVersion + " |", // a row in the table of releases
+		"docs/reference/formats.md":   "\n| " + treeVersion + " |", // a row in the table of releases
 	} {
 		assert.Regexp(t, regexp.QuoteMeta(want), read(filepath.Join(r.root, name)), name)
 	}
