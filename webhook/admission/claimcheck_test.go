@@ -227,7 +227,7 @@ func TestUpdatesThatWouldBeIgnoredAreRefused(t *testing.T) {
 		{o, `"sise":2147483648`, "spec.sise: is not a field of a Volume", ""},
 		{o, `"class":"none"`, "is not a usable VolumeClass", ""},
 		{o, `"class":"unsealed"`, "differs in sealing", ""},
-		{o, `"class":"replicated"`, "", "spec.class: changes reclaim"},
+		{o, `"class":"replicated"`, "", "spec.class: changes snapshots, reclaim"},
 		{o, `"reclaim":"Delete"`, "would never apply", ""},
 		{o, `"keepFor":"1h","replicas":3`, "", ""},
 		{bounded, `"engine":"local"`, "spec.engine: is fixed", ""},
