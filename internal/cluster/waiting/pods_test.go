@@ -195,6 +195,12 @@ func TestPodsOnNodes(t *testing.T) {
 			w.warn(w.pod("db"), "PodNotFailedOver", "node n1 is lost. Bring the node back; or force it")
 			w.down("n1")
 		}, "stops pod shop/db: node n1 is lost. Bring the node back; or force it; fix: bring node n1 back$"),
+		when("lost node, and a long grace period", func(w *world) {
+			pod := running(w.pod("db"))
+			pod.DeletionTimestamp = w.ago(-time.Hour)
+			w.warn(pod, "PodNotFailedOver", "node n1 is lost")
+			w.down("n1")
+		}, "warns pod shop/db: its deletion waits: node n1 is lost"),
 		when("node without the API server", func(w *world) {
 			w.volume("db", "n1", "n2", "n3")
 			running(w.pod("db")).DeletionTimestamp = w.ago(time.Minute)

@@ -23,12 +23,12 @@ func (d *diagnosis) whyNotStopped(pod *corev1.Pod) *cause {
 	if pod.Namespace == d.OwnNamespace {
 		return d.ownPodNotStopped(pod)
 	}
+	if injected(pod) && node != "" && d.Nodes[node].Down() { // no application uses its grace period
+		return d.notFailedOver(pod)
+	}
 	// A pod's deletionTimestamp is the end of its grace period. Until then, the application may take its time.
 	if !injected(pod) || node == "" || !d.overdue(pod) || len(pod.Finalizers) > 0 && kubeletDone(pod) {
 		return nil
-	}
-	if d.Nodes[node].Down() {
-		return d.notFailedOver(pod)
 	}
 	if c := d.noPlugin(pod); c != nil {
 		return c.prefixed("its volumes cannot be unmounted: ")
