@@ -207,7 +207,13 @@ func (w *world) forceDeletions() {
 				ofVolume := func(p pack.Pin) bool {
 					return !strings.HasPrefix(p.ID, catalogue.GroupPin) && !strings.HasPrefix(p.ID, "content/")
 				}
-				if g := b.inventory().Group(s.Name); g != nil && g.Deleting && slices.ContainsFunc(s.Pins, ofVolume) {
+				// A bucket that was left behind can have further groups of this snapshot, whose deletion nobody has requested.
+				ofListedGroup := func(p pack.Pin) bool {
+					g := b.inventory().Group(strings.TrimPrefix(p.ID, catalogue.GroupPin))
+					return g != nil && !g.Deleting
+				}
+				if g := b.inventory().Group(s.Name); g != nil && g.Deleting && slices.ContainsFunc(s.Pins, ofVolume) &&
+					!slices.ContainsFunc(s.Pins, ofListedGroup) {
 					must(source.ForceDelete(w.ctx, s.Number))
 					w.count("outcome: a deletion is forced in an abandoned bucket")
 				}
