@@ -26,6 +26,33 @@ func (c *Client) Merge(ctx context.Context, from *Inventory, newer map[pack.Volu
 	return inv.absorb(from, newer)
 }
 
+// DeletedIn returns the names of the groups that a later version of the inventory no longer offers, by
+// the volumes of their members.
+func (inv *Inventory) DeletedIn(later *Inventory) map[pack.Volume][]string {
+	offered, deleted := map[string]*Group{}, map[pack.Volume][]string{}
+	for i, g := range later.Groups {
+		if !g.Deleting {
+			offered[g.Name] = &later.Groups[i]
+		}
+	}
+	for _, g := range inv.Groups {
+		if !g.Same(offered[g.Name]) {
+			for _, m := range g.Members {
+				deleted[m.ID] = append(deleted[m.ID], g.Name)
+			}
+		}
+	}
+	return deleted
+}
+
+// Unlist removes groups from the inventory, and leaves their snapshots alone.
+func (c *Client) Unlist(ctx context.Context, names []string) error {
+	return c.edit(ctx, func(inv *Inventory) error {
+		inv.Groups = slices.DeleteFunc(inv.Groups, func(g Group) bool { return slices.Contains(names, g.Name) })
+		return nil
+	})
+}
+
 func (inv *Inventory) absorb(from *Inventory, newer map[pack.Volume]bool) error {
 	copied, index := map[pack.Volume]bool{}, map[pack.Volume]int{}
 	for i, v := range inv.Volumes {

@@ -89,24 +89,32 @@ func (m *Move) pass(ctx context.Context, final bool) error {
 	if err != nil {
 		return err
 	}
-	newer := map[pack.Volume]bool{}
+	there, err := m.target().Read(ctx)
+	if err != nil {
+		return inTarget(err)
+	}
+	newer, deleted := map[pack.Volume]bool{}, there.DeletedIn(listed)
 	for _, id := range ids {
-		if newer[id], err = m.copyVolume(ctx, id, listed.Volume(id) != nil, final); err != nil {
+		if newer[id], err = m.copyVolume(ctx, id, listed.Volume(id) != nil, deleted[id], final); err != nil {
 			return fmt.Errorf("volume %s: %w", id, err)
 		}
 	}
 	if err := m.copyFolder(ctx, pointers); err != nil {
 		return err
 	}
-	target := &inventory.Client{Bucket: m.cfg.To, Tenant: m.cfg.Tenant}
-	if err = target.Merge(ctx, listed, newer, !final); errors.Is(err, inventory.ErrNameTaken) {
+	if err = m.target().Merge(ctx, listed, newer, !final); errors.Is(err, inventory.ErrNameTaken) {
 		return fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return inTarget(err)
 }
 
-// copyVolume reports whether it has left the volume alone, because the target has a newer version.
-func (m *Move) copyVolume(ctx context.Context, id pack.Volume, listed, final bool) (newer bool, _ error) {
+func (m *Move) target() *inventory.Client {
+	return &inventory.Client{Bucket: m.cfg.To, Tenant: m.cfg.Tenant}
+}
+
+// copyVolume reports whether it has left the volume alone, because the target has a newer version. deleted
+// names the volume's groups that only the target lists, as after an earlier move in the other direction.
+func (m *Move) copyVolume(ctx context.Context, id pack.Volume, listed bool, deleted []string, final bool) (newer bool, _ error) {
 	from, err := readVersion(ctx, m.cfg.From, id)
 	if err != nil {
 		return false, inSource(err)
@@ -126,6 +134,11 @@ func (m *Move) copyVolume(ctx context.Context, id pack.Volume, listed, final boo
 	}
 	if err := m.copyFolder(ctx, pack.Volumes+"/"+string(id)); err != nil || !final || from.catalog == nil {
 		return false, err
+	}
+	if len(deleted) > 0 { // the new catalog may lack their snapshots
+		if err := m.target().Unlist(ctx, deleted); err != nil {
+			return false, inTarget(err)
+		}
 	}
 	return false, inTarget(to.replace(ctx, m.cfg.To, from, m.cfg.FromURL))
 }

@@ -138,6 +138,25 @@ func TestAMoveCanStopAtEveryWrite(t *testing.T) {
 	}
 }
 
+func TestAMoveBackCanStopAtEveryWrite(t *testing.T) {
+	for stop, done := int64(0), false; !done; stop++ {
+		first, second := newStore(t, "first"), newStore(t, "second")
+		first.snapshot("a", "deleted")
+		first.snapshot("a", "kept")
+		require.NoError(t, first.moveTo(second).Finish(t.Context()))
+		require.NoError(t, second.in.Delete(t.Context(), "deleted"))
+		var writes atomic.Int64
+		first.beforePut = func(string, *bucket.Body) error {
+			if writes.Add(1) > stop {
+				return bucket.ErrDenied
+			}
+			return nil
+		}
+		done = second.moveTo(first).Finish(t.Context()) == nil
+		require.Contains(t, first.groups(), "kept")
+	}
+}
+
 func TestTheNewerVersionOfAVolumeWins(t *testing.T) {
 	first, second := newStore(t, "first"), newStore(t, "second")
 	first.snapshot("a", "1")

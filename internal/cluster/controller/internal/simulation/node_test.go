@@ -197,7 +197,8 @@ func (n *node) resolveGone(r *record) (purge bool) {
 			return t.Purge
 		}
 	}
-	if r.deleted || volume.OnlyMountedOn(r.object, n.name) || w.api.objects.current(r.object) != nil || !n.ensureKey(r) {
+	if r.deleted || volume.OnlyMountedOn(r.object, n.name) || w.api.objects.current(r.object) != nil || !n.ensureKey(r) ||
+		volume.KeyHolder(r.object) == n.name { // as in the plugin, a key holder only supplies its share
 		return false
 	}
 	w.count("effect: a node recreates a Volume")
