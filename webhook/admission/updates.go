@@ -125,7 +125,7 @@ func (h updates) class(ctx context.Context, req admission.Request, r *updateChec
 
 func warnOfClassChange(old, now spec.Class, r *updateCheck) {
 	if old.Replicas != now.Replicas || old.Witness != now.Witness {
-		r.warn("spec.replicas, spec.witness: apply to new volumes only; fix: patch spec.replicas of each existing Volume")
+		r.warn("spec.replicas, spec.witness: apply to new volumes only; fix: for existing ones, run kubectl remora class apply")
 	}
 	if now.MinSize > old.MinSize {
 		r.warn("spec.minSize: new pods that ask for less are refused, also for existing volumes; fix: raise their size annotation")

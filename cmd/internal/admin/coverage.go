@@ -35,9 +35,7 @@ func markCorrupt(all []diagnosis.Coverage, scrubs ScrubResults) {
 func (c *Cluster) Coverage(ctx context.Context, showAll, asJSON bool) (uncovered int, _ error) {
 	var list v1alpha1.VolumeObjectList
 	from := &pager{Reader: c.Objects}
-	if err := from.List(ctx, &list, client.InNamespace(c.Namespace)); apierrors.IsForbidden(err) && c.Namespace == "" {
-		return 0, fmt.Errorf("%w; fix: name your namespace with -n", err)
-	} else if err != nil {
+	if err := from.List(ctx, &list, client.InNamespace(c.Namespace)); err != nil {
 		return 0, err
 	}
 	if len(list.Items) == 0 && c.NamespaceIsDeleted(ctx) {

@@ -170,7 +170,7 @@ func (b *bundle) add(name string, content []byte) {
 	content = []byte(plain.Text(string(content)))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	err := b.archive.WriteHeader(&tar.Header{Name: path.Join(root, name), Mode: 0o600, Size: int64(len(content)), ModTime: time.Now()})
+	err := b.archive.WriteHeader(&tar.Header{Name: path.Join(root, name), Mode: 0o600, Size: int64(len(content)), ModTime: time.Now().Truncate(time.Second)})
 	if err == nil {
 		_, err = b.archive.Write(content)
 	}

@@ -183,7 +183,7 @@ func (c Cluster) String() string {
 		fmt.Fprintf(&b, "findings: %d; kubectl remora doctor has their fixes\n", len(c.Findings))
 	}
 	for _, t := range c.Tables()[1:] {
-		b.WriteString("\n" + t.Select("", "Used").badFirst().format(rows))
+		b.WriteString("\n" + t.Name + ":\n" + t.Select("", "Used").badFirst().format(rows))
 	}
 	return b.String()
 }

@@ -109,14 +109,15 @@ func await(ctx context.Context, limit time.Duration, blocker func() (string, err
 	return err
 }
 
-// unsettled names a volume that lacks a replica.
+// unsettled names a volume that lacks a replica, or is still rebuilding one.
 func unsettled(ctx context.Context, c *admin.Cluster, volumes ...client.Object) (string, error) {
 	for _, known := range volumes {
 		var o v1alpha1.VolumeObject
 		if err := c.Objects.Get(ctx, client.ObjectKeyFromObject(known), &o); err != nil {
 			return "", client.IgnoreNotFound(err)
 		} else if o.State() != v1alpha1.StateReady || o.Spec.Replicas > new(o.Volume()).DesiredReplicas() ||
-			len(o.Status.Members) < o.Spec.Replicas {
+			len(o.Status.Members) < o.Spec.Replicas ||
+			slices.ContainsFunc(o.Status.Members, func(m v1alpha1.Member) bool { return m.Role == v1alpha1.RoleLearner }) {
 			return fmt.Sprintf("volume %s is %s with %s replicas", o.Name, o.State(), o.Status.Copies), nil
 		}
 	}

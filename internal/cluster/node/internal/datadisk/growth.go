@@ -4,7 +4,8 @@ import "time"
 
 const (
 	growthWindow = 24 * time.Hour
-	growthStep   = 10 * time.Minute // the time between two samples, and the least for an estimate
+	growthStep   = 10 * time.Minute // the time between two samples
+	growthLeast  = time.Hour        // for an estimate, which a single burst of writes would otherwise dominate
 )
 
 // growth estimates how fast the use of a disk grows. It forgets its samples when the plugin restarts.
@@ -24,7 +25,7 @@ func (g *growth) observe(now time.Time, used int64) int64 {
 		*g = (*g)[1:]
 	}
 	oldest := (*g)[0]
-	if elapsed := now.Sub(oldest.at); elapsed >= growthStep {
+	if elapsed := now.Sub(oldest.at); elapsed >= growthLeast {
 		return int64(float64(used-oldest.used) * float64(24*time.Hour) / float64(elapsed))
 	}
 	return 0
