@@ -69,7 +69,11 @@ spec: {replicas: 1, trace: {default: "off", allowed: [every], directoryNames: tr
 
 	require.NotContains(t, pollUntilContains(t, "data-cart-0", i.commandFunc("top --once --interval 100ms")), "loans")
 	in(bank, "sync debtors")
-	require.NotRegexp(t, "cart|debtors", pollUntilContains(t, "data-loans-0", i.commandFunc("trace --once --slow 0 -n bank")))
+	require.NotRegexp(t, "cart|orders", pollUntilContains(t, "path=/debtors", i.commandFunc("trace --once --slow 0 -n bank")))
+	require.NotContains(t, pollUntilContains(t, "fuse.mkdir", func() string {
+		exported, _ := os.ReadFile(filepath.Join(i.dir, "traces", bank+".jsonl")) // the poll repeats it
+		return string(exported)
+	}), "debtors")
 	page := regexp.MustCompile(`Web UI: (\S+)`).FindStringSubmatch(pollUntilContains(t, "Ctrl-C stops", i.out.String))[1]
 	require.NotContains(t, pollUntilContains(t, "data-cart-0", func() string { return download(t, page) }), "loans")
 	require.Contains(t, download(t, page+"?volume=data-loans-0"), "no pod of namespace shop serves")

@@ -170,8 +170,9 @@ func TestCommitsOverlap(t *testing.T) {
 	release := sync.OnceFunc(gate.Unlock)
 	defer release()
 	var writers sync.WaitGroup
-	var acknowledged atomic.Int64
+	var started, acknowledged atomic.Int64
 	require.Eventually(t, func() bool {
+		started.Add(1)
 		writers.Go(func() {
 			if assert.NoError(t, n.fs1.Barrier()) && assert.NoError(t, n.fs1.Sync(t.Context(), &cachefs.Caller{})) {
 				acknowledged.Add(1)
@@ -182,5 +183,5 @@ func TestCommitsOverlap(t *testing.T) {
 	require.Never(t, func() bool { return acknowledged.Load() > 0 }, 100*time.Millisecond, time.Millisecond)
 	release()
 	writers.Wait()
-	require.Greater(t, acknowledged.Load(), int64(replication.MaxOverlapped))
+	require.Equal(t, started.Load(), acknowledged.Load())
 }
