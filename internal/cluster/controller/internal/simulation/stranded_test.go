@@ -38,6 +38,8 @@ func (w *world) isStrandedPin(ref snapshotRef, pin pack.Pin) bool {
 func (w *world) isStrandedGroup(name string) bool {
 	if w.rollback.keys[name] { // a copy, whose name is also the ID of its volume
 		return true
+	} else if id, ok := strings.CutPrefix(name, inventory.ClonePrefix); ok && w.rollback.keys[inventory.CopyPrefix+id] {
+		return true // the snapshot of a clone is deleted after its copy in another namespace or bucket
 	}
 	for _, b := range w.buckets {
 		stranded := func(m inventory.Member) bool { return w.isStrandedSnapshot(snapshotRef{b, m.ID, m.Number}) }
@@ -62,9 +64,8 @@ func (w *world) isStrandedSnapshot(ref snapshotRef) bool {
 
 func (w *world) isStranded(object client.Object) bool {
 	switch o := object.(type) {
-	case *v1alpha1.Snapshot: // that of a clone is deleted after its copy in another namespace
-		id, ofClone := strings.CutPrefix(o.Name, inventory.ClonePrefix)
-		return w.isStrandedGroup(o.Name) || ofClone && w.rollback.keys[inventory.CopyPrefix+id]
+	case *v1alpha1.Snapshot:
+		return w.isStrandedGroup(o.Name)
 	case *groupv1.VolumeGroupSnapshotContent:
 		return w.isStrandedGroup(o.GetName())
 	case *snapv1.VolumeSnapshotContent:
