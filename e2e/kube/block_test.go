@@ -56,3 +56,18 @@ func TestBlockVolume(t *testing.T) {
 		})
 	}
 }
+
+// TestBlockStorageClass checks that a claim of the shipped StorageClass for small files gets a file
+// system of the kernel, and that its next pod finds the files.
+func TestBlockStorageClass(t *testing.T) {
+	s := newSpace(t)
+	s.apply(claimedStatefulSet("build", "remora-block", "1Gi", idleContainer()))
+	inShell := func(script string) string {
+		s.ready("build-0")
+		return s.kubectl("exec", "build-0", "-c", "app", "--", "sh", "-ec", script)
+	}
+	require.Contains(t, inShell("cat /proc/mounts"), " /data ext4 rw,")
+	inShell("mkdir /data/tree; for i in $(seq 500); do echo $i >/data/tree/$i; done")
+	s.kubectl("delete", "pod", "build-0")
+	require.Equal(t, "125250", strings.TrimSpace(inShell("cat /data/tree/* | awk '{sum += $1} END {print sum}'")))
+}
