@@ -25,6 +25,9 @@ const (
 	stallThreshold = time.Second
 	// manyNames is the number of files and directories per second that makes a small-file workload.
 	manyNames = 500
+	// manyWrites is the same for writes of less than smallWrite bytes, each of which replicates a whole block.
+	manyWrites = 2000
+	smallWrite = 2048
 )
 
 // SmallFiles is the cause of the finding that suggests a block-backed volume.
@@ -79,11 +82,28 @@ func (v Volume) findings(interval, slowTime time.Duration) []Finding {
 			all = append(all, f)
 		}
 	}
-	if names := v.rateOf("create", "mkdir", "unlink", "rmdir"); len(all) == 0 && names >= manyNames && v.rateOf("fsync") < names/10 {
-		all = append(all, Finding{Cause: SmallFiles, Text: fmt.Sprintf("%.0f files are created or removed per second, and few "+
-			"are synced: if only one pod uses the volume, that is faster on the StorageClass remora-block", names)})
+	if work := v.smallChanges(); len(all) == 0 && work != "" {
+		all = append(all, Finding{Cause: SmallFiles,
+			Text: work + ", and few are synced: if only one pod uses the volume, that is faster on the StorageClass remora-block"})
 	}
 	return all
+}
+
+// smallChanges describes the requests that the page cache of a block-backed volume would merge. It returns
+// "" if there are few of them.
+func (v Volume) smallChanges() string {
+	names, writes, syncs := v.rateOf("create", "mkdir", "unlink", "rmdir"), v.rateOf("write"), v.rateOf("fsync")
+	var written float64
+	for _, d := range v.Directories {
+		written += float64(d.Written)
+	}
+	switch {
+	case names >= manyNames && syncs < names/10:
+		return fmt.Sprintf("%.0f files are created or removed per second", names)
+	case writes >= manyWrites && syncs < writes/100 && written > 0 && written < writes*smallWrite:
+		return fmt.Sprintf("%.0f writes of about %.0f bytes are made per second", writes, written/writes)
+	}
+	return ""
 }
 
 // rateOf returns the requests per second of the given operations.

@@ -194,3 +194,29 @@ func TestSmallFilesSuggestABlockBackedVolume(t *testing.T) {
 		require.Equal(t, c.suggested, strings.Contains(r.String(), "remora-block"), name)
 	}
 }
+
+func TestSmallWritesSuggestABlockBackedVolume(t *testing.T) {
+	for name, c := range map[string]struct {
+		bytes             int
+		each              time.Duration
+		synced, suggested bool
+	}{
+		"a log":        {800, 100 * time.Microsecond, false, true},
+		"a synced log": {800, 100 * time.Microsecond, true, false},
+		"a quiet log":  {800, 10 * time.Millisecond, false, false},
+		"whole blocks": {4096, 100 * time.Microsecond, false, false},
+	} {
+		p := new(pods).start(t)
+		for range 1000 {
+			io := p.begin(telemetry.OpWrite)
+			io.SetRange(0, c.bytes)
+			p.now += int64(c.each)
+			if io.End(0); c.synced {
+				p.begin(telemetry.OpFsync).End(0)
+			}
+		}
+		r, err := (&top.Top{Sidecars: p}).Sample(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, c.suggested, strings.Contains(r.String(), "remora-block"), name)
+	}
+}
