@@ -166,6 +166,17 @@ func TestASaturatedDiskNeedsTheClassSetting(t *testing.T) {
 	})
 }
 
+func TestAFastDiskGetsNoHelp(t *testing.T) {
+	simulate(t, true, 0, func(t *testing.T, w *world) {
+		for i := range w.disks {
+			w.disks[i].set(0, 80*time.Microsecond) // 64 queued reads take 5 ms
+		}
+		rate, fromPeers := w.run(64)
+		require.Greater(t, rate, 12_000)
+		require.Zero(t, fromPeers)
+	})
+}
+
 func TestTheLocalDiskCoversForPeers(t *testing.T) {
 	for name, fault := range map[string]func(*world){
 		"corrupt": func(w *world) { w.fault = func(dst []byte) (bool, error) { dst[0] = 99; return true, nil } },

@@ -23,8 +23,11 @@ const (
 	trustTime = 30 * time.Second
 	// forgetAfter is when a peer that has failed or was slow gets another chance.
 	forgetAfter = 10 * time.Second
-	// minBusyLatency is the local latency below which no peer is worth its CPU time.
-	minBusyLatency = time.Millisecond
+	// No peer is worth its CPU time unless local reads take minBusyDelay longer than a fast disk needs for
+	// the reads in flight.
+	minBusyDelay   = time.Millisecond
+	fastPerRequest = 100 * time.Microsecond
+	fastPerMiB     = 3 * time.Millisecond
 )
 
 // source is the local disk or a peer.
@@ -43,12 +46,14 @@ type ticket struct {
 	bytes   int
 	began   time.Time
 	allowed time.Duration
+	fast    time.Duration // what a fast disk would need
 }
 
 // selector decides which replica serves a read. It has no clock, lock or I/O.
 type selector struct {
 	local source
 	peers []*source
+	delay time.Duration // moving average of how much longer local reads take than on a fast disk
 
 	slow         bool
 	late         int       // length of the current series of late reads
@@ -74,7 +79,7 @@ func (s *selector) setPeers(ids, whenBusy []uint64) {
 }
 
 // busy reports whether local reads take long enough for a peer to be worth its CPU time.
-func (s *selector) busy() bool { return s.local.latency >= minBusyLatency }
+func (s *selector) busy() bool { return s.delay >= minBusyDelay }
 
 // usesPeers reports whether choose may return a peer.
 func (s *selector) usesPeers(now time.Time) bool {
@@ -123,7 +128,8 @@ func (s *selector) begin(from *source, bytes int, now time.Time) ticket {
 	if from == &s.local && allowed > 2*lateAfter {
 		s.queuedAt = now
 	}
-	return ticket{from, bytes, now, allowed}
+	fast := time.Duration(from.reads)*fastPerRequest + time.Duration(from.bytes)*fastPerMiB>>20
+	return ticket{from, bytes, now, allowed, fast}
 }
 
 func (s *selector) end(t ticket, failed bool, now time.Time) {
@@ -133,6 +139,9 @@ func (s *selector) end(t ticket, failed bool, now time.Time) {
 		from.best, from.latency = took, took
 	}
 	from.best, from.latency = min(from.best, took), from.latency+(took-from.latency)/8
+	if from == &s.local {
+		s.delay += (took - t.fast - s.delay) / 8
+	}
 	if from != &s.local || s.slow || took <= t.allowed || t.began.Before(s.lateEnded) || now.Before(s.trustedUntil) {
 		return
 	}
