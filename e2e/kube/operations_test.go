@@ -76,8 +76,8 @@ func TestFullVolume(t *testing.T) {
 		s.kubectl("get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/p:9440/proxy/metrics"))
 
 	advice, _ := s.remora("doctor")
-	s.follow(advice, `kubectl -n `+s.name+` patch \S+ files-p \S+ -p '.*'`)
-	s.follow(advice, `kubectl -n `+s.name+` patch \S+ disk-p \S+ -p '.*'`)
+	s.follow(advice, `kubectl remora grow -n `+s.name+` files-p \S+`)
+	s.follow(advice, `kubectl remora grow -n `+s.name+` disk-p \S+`)
 	s.kubectl("delete", "pod", "p")
 	s.until("no owner", func() bool { row := s.columns("files-p"); return row["OWNER"]+row["NODE"] == "" })
 	s.apply(pod)

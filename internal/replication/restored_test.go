@@ -47,8 +47,11 @@ type restoredTrio struct {
 	firstID   uint64      // the restore chooses it at random
 }
 
-func newRestoredTrio(t *testing.T) *restoredTrio {
-	c := &restoredTrio{trio: newTrio(t), meter: &meteredBucket{Endpoint: faulty.New()}, want: make([]byte, restoredMiB<<20)}
+func newRestoredTrio(t *testing.T) *restoredTrio { return restoreIn(newTrio(t)) }
+
+func restoreIn(empty *trio) *restoredTrio {
+	t := empty.t
+	c := &restoredTrio{trio: empty, meter: &meteredBucket{Endpoint: faulty.New()}, want: make([]byte, restoredMiB<<20)}
 	sourceKey := c.uploadSource()
 	s, err := restore.Find(t.Context(), c.source, 1)
 	require.NoError(t, err)
@@ -159,7 +162,8 @@ func (c *restoredTrio) awaitIndependence() {
 }
 
 func TestARestoreSurvivesTheLossOfItsFirstNode(t *testing.T) {
-	c := newRestoredTrio(t)
+	// With a slow clock, a busy machine causes no elections. A new leader would repeat the downloads in flight.
+	c := restoreIn(newSlowTrio(t, 100*time.Millisecond))
 	first := c.first()
 	c.write(first, 5<<20+record.BlockSize, record.BlockSize) // the learners get these two from the leader
 	c.write(first, 7<<20+100, 100)

@@ -184,7 +184,14 @@ var semantic = []struct {
 	{"a blob is missing", func(k keys) {
 		k.delete(k.locals(func(l store.Local) bool { return l.Residency != nil })[0][0])
 	}, "is missing, but"},
-	{"seals are gone", func(k keys) { k.delete(k.locals(func(l store.Local) bool { return l.Seals != nil })[0][0]) }, "reading the block fails with EIO"},
+	{"seals are gone", func(k keys) {
+		// Timing decides whether a block's seal is in a key or in the seal file, so remove both.
+		for _, s := range k.locals(func(l store.Local) bool { return l.Seals != nil }) {
+			k.delete(s[0])
+		}
+		const sealFileIndex = 24 + record.ChunkBlocks/8 // its offset in a residency
+		k.residency(1, func(r [][2][]byte) { r[0][1] = r[0][1][:sealFileIndex] })
+	}, "reading the block fails with EIO"},
 	{"seals of a missing blob", func(k keys) {
 		s := k.locals(func(l store.Local) bool { return l.Seals != nil })[0]
 		s[0][1] = 0x7f
