@@ -80,7 +80,11 @@ func (c *Cluster) State(ctx context.Context) (*rules.State, error) {
 }
 
 func (c *Cluster) readState(ctx context.Context, from *pager) (*rules.State, error) {
-	s, err := reader.Read(ctx, from, from.system)
+	volumes, err := listVolumes(ctx, c.pods.CoreV1().RESTClient())
+	if err != nil {
+		return nil, err
+	}
+	s, err := reader.ReadAround(ctx, volumes, from, from.system)
 	if err != nil {
 		return nil, err
 	}

@@ -2,15 +2,23 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 
+	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	apimeta "k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/reader"
 	"github.com/remora-storage/remora/internal/cluster/waiting"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -46,6 +54,44 @@ func (p *pager) List(ctx context.Context, list client.ObjectList, options ...cli
 		items = append(items, slices.DeleteFunc(copies, p.drop)...)
 		if next = page.GetContinue(); next == "" {
 			return apimeta.SetList(list, items)
+		}
+	}
+}
+
+// listVolumes returns all Volumes, sorted. It decodes each page while the next one is requested, which a
+// typed client cannot do. Decoding takes most of the time of a command that reads a large cluster.
+func listVolumes(ctx context.Context, api rest.Interface) ([]*v1alpha1.VolumeObject, error) {
+	var volumes []*v1alpha1.VolumeObject
+	var decoding errgroup.Group
+	for next := ""; ; {
+		var page struct {
+			Metadata metav1.ListMeta
+			Items    []json.RawMessage
+		}
+		result := api.Get().AbsPath("/apis", v1alpha1.APIVersion, v1alpha1.VolumeResource).SetHeader("Accept", "application/json").
+			Param("limit", strconv.Itoa(pageSize)).Param("continue", next).Do(ctx)
+		body, _ := result.Raw() // Error also decodes the API server's message
+		err := result.Error()
+		if err == nil {
+			err = json.Unmarshal(body, &page)
+		}
+		if err := errors.Join(client.IgnoreNotFound(err), decoding.Wait()); err != nil {
+			return nil, err
+		}
+		decoding.Go(func() error {
+			for _, item := range page.Items {
+				o := &v1alpha1.VolumeObject{}
+				if err := o.UnmarshalJSON(item); err != nil {
+					return fmt.Errorf("decode a Volume: %w", err)
+				}
+				o.ManagedFields, volumes = nil, append(volumes, o)
+			}
+			return nil
+		})
+		if next = page.Metadata.Continue; next == "" {
+			err := decoding.Wait()
+			slices.SortFunc(volumes, reader.ByName)
+			return volumes, err
 		}
 	}
 }
