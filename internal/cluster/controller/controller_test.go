@@ -176,7 +176,7 @@ func (c *cluster) addNode(name, zone, tenant string, replicas map[string]health.
 	plugin.StartTLS()
 	c.t.Cleanup(plugin.Close)
 	c.create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelTopologyZone: zone}}})
-	c.create(entry(health.Contact{Node: name, Authority: ca.Roots(), Plugin: plugin.Listener.Addr().String()}))
+	c.create(entry(health.Contact{Node: name, Pod: name, Authority: ca.Roots(), Plugin: plugin.Listener.Addr().String()}))
 }
 
 // TestManyNodes checks that the controller binary, with the permissions from its manifests, spreads

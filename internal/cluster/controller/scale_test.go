@@ -3,6 +3,8 @@
 package controller_test
 
 import (
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -30,7 +32,9 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/internal/cluster/internal/delivery"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
@@ -55,20 +59,31 @@ func TestScale(t *testing.T) {
 	}
 	require.Len(t, requests, 2)
 	assert.InEpsilon(t, requests[0], requests[1], 0.2, "API requests")
-	assert.InEpsilon(t, written[0], written[1], 0.2, "bytes written")
+	// How many changes one write covers depends on their timing, so the larger cluster can cause fewer.
+	assert.Positive(t, written[1], "bytes written")
+	assert.LessOrEqual(t, written[1], 1.2*written[0], "bytes written")
 }
 
 // TestOverviewAtScale times kubectl remora top -A, which reads what the first view of the web page does.
 func TestOverviewAtScale(t *testing.T) {
 	program, c := buildProgram(t), start(t)
-	c.populate(200, 25)
+	s := c.populate(200, 25)
+	// The API server cannot reach the simulated node plugins, so its proxy responds for them.
+	kubeconfig := c.behindProxy(func(w http.ResponseWriter, r *http.Request, api http.Handler) {
+		if _, pod, isReport := strings.Cut(r.URL.Path, "/pods/https:"); isReport {
+			node, _, _ := strings.Cut(pod, ":")
+			_ = json.NewEncoder(w).Encode(s.Nodes[node].Report)
+		} else {
+			api.ServeHTTP(w, r)
+		}
+	})
 	var rounds []time.Duration
 	for range 5 {
 		began := time.Now()
-		out, err := exec.Command(program, "top", "-A", "--once", "-o", "json", "--kubeconfig", c.server.Kubeconfig).CombinedOutput()
+		out, err := exec.Command(program, "top", "-A", "--once", "-o", "json", "--kubeconfig", kubeconfig).CombinedOutput()
 		rounds = append(rounds, time.Since(began))
 		require.NoError(t, err, "%s", out)
-		require.Equal(t, 5000, strings.Count(string(out), `"healthy"`))
+		require.Equal(t, 5000, strings.Count(string(out), `"3/3"`))
 		require.NotContains(t, string(out), "does not respond")
 	}
 	slices.Sort(rounds)
@@ -77,20 +92,26 @@ func TestOverviewAtScale(t *testing.T) {
 
 // populate creates cordoned nodes with healthy volumes and guards. It applies the
 // controller's first changes beforehand, which would take minutes through the API server.
-func (c *cluster) populate(nodes, volumesPerNode int) {
+func (c *cluster) populate(nodes, volumesPerNode int) *rules.State {
 	name := func(n int) string { return fmt.Sprint("n", n%nodes) }
 	podSpec := corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}
 	self := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "test"}, Spec: podSpec}
 	budget := &policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: rules.Guard}}
 	c.create(budget)
-	s := &rules.State{Now: time.Now(), Nodes: map[string]rules.Node{}, Self: self.DeepCopy(),
+	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}})
+	seed := []byte(rand.Text())
+	c.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret},
+		Data: map[string][]byte{"seed": seed}})
+	s := &rules.State{Now: time.Now(), Nodes: map[string]rules.Node{}, Self: self.DeepCopy(), GrantKey: delivery.NewIdentity(seed).GrantKey,
 		Budgets: map[string]*policyv1.PodDisruptionBudget{rules.Guard: budget}}
 	for n := range nodes {
-		s.Nodes[name(n)] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Replicas: map[string]health.Replica{}}}
+		s.Nodes[name(n)] = rules.Node{Object: &corev1.Node{Spec: corev1.NodeSpec{Unschedulable: true}},
+			Report: &health.Node{Replicas: map[string]health.Replica{}}}
 	}
 	for n := range volumesPerNode * nodes {
 		o := volumetest.Ready(fmt.Sprint("db-", n), name(n), name(n+1), name(n+2+n/nodes))
 		o.Status.Summary.Pod, o.Status.Summary.Node = "", ""
+		o.Generation, o.Status.ObservedGeneration = 1, 1
 		for i := range o.Status.Members {
 			m := &o.Status.Members[i]
 			m.Replica = volume.NewID()
@@ -98,9 +119,14 @@ func (c *cluster) populate(nodes, volumesPerNode int) {
 		}
 		s.Volumes = append(s.Volumes, o)
 	}
+	cfg := rules.Defaults()
+	cfg.LostAfter = time.Hour
+	decider := rules.New(cfg)
+	decider.Decide(s)
+	s.Now = s.Now.Add(time.Minute) // the condition Placement reports a cordon only after a delay
 	var all errgroup.Group
 	all.SetLimit(32)
-	for _, a := range append(rules.New(rules.Defaults()).Decide(s), rules.Action{Object: self}) {
+	for _, a := range append(decider.Decide(s), rules.Action{Object: self}) {
 		if a.Object.GetLabels()["app.kubernetes.io/name"] == rules.Guard {
 			a.Object.GetLabels()[rules.LabelMayGo] = "true"
 		}
@@ -113,6 +139,22 @@ func (c *cluster) populate(nodes, volumesPerNode int) {
 		})
 	}
 	require.NoError(c.t, all.Wait())
+	return s
+}
+
+// behindProxy returns a kubeconfig whose requests go to serve, which can pass them on to the API server.
+func (c *cluster) behindProxy(serve func(w http.ResponseWriter, r *http.Request, api http.Handler)) string {
+	server, err := url.Parse(c.rest.Host)
+	require.NoError(c.t, err)
+	api := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(server) }}
+	api.Transport, err = rest.TransportFor(c.rest)
+	require.NoError(c.t, err)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(w, r, api) }))
+	c.t.Cleanup(proxy.Close)
+	kubeconfig := c.t.TempDir() + "/config"
+	require.NoError(c.t, os.WriteFile(kubeconfig, fmt.Appendf(nil, `{"apiVersion":"v1","kind":"Config","current-context":"c",
+"contexts":[{"name":"c","context":{"cluster":"c"}}],"clusters":[{"name":"c","cluster":{"server":%q}}]}`, proxy.URL), 0o600))
+	return kubeconfig
 }
 
 func (c *cluster) mergePatch(o client.Object, patch string) error {
@@ -131,17 +173,9 @@ func (c *cluster) run(program string, args ...string) (pid int, stop func()) {
 func (c *cluster) measurePlugin(program string, nodes int) (requests, written float64) {
 	t, dir, simulated := c.t, c.t.TempDir(), entry(health.Contact{Node: "n0"})
 	require.NoError(t, c.Get(t.Context(), client.ObjectKeyFromObject(simulated), simulated))
-	server, err := url.Parse(c.rest.Host)
-	require.NoError(t, err)
 	var count atomic.Int64
-	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(server); count.Add(1) }}
-	proxy.Transport, err = rest.TransportFor(c.rest)
-	require.NoError(t, err)
-	counting := httptest.NewServer(proxy)
-	defer counting.Close()
-	require.NoError(t, os.WriteFile(dir+"/config", fmt.Appendf(nil, `{"apiVersion":"v1","kind":"Config","current-context":"c",
-"contexts":[{"name":"c","context":{"cluster":"c"}}],"clusters":[{"name":"c","cluster":{"server":%q}}]}`, counting.URL), 0o600))
-	pid, stop := c.run(program, "node", "--node=n0", "--kubeconfig="+dir+"/config", "--kubelet-dir="+dir, "--root="+t.TempDir(),
+	kubeconfig := c.behindProxy(func(w http.ResponseWriter, r *http.Request, api http.Handler) { count.Add(1); api.ServeHTTP(w, r) })
+	pid, stop := c.run(program, "node", "--node=n0", "--kubeconfig="+kubeconfig, "--kubelet-dir="+dir, "--root="+t.TempDir(),
 		"--key-cache="+t.TempDir(), "--listen=", "--report-address=127.0.0.1:0")
 	began := time.Now()
 	for n := 1; n < nodes; n++ { // in an order that spreads out the peers of n0

@@ -167,7 +167,8 @@ type pass struct {
 
 	rebuilds map[string]int // rebuilds in progress on each node
 	healthy  map[*v1alpha1.VolumeObject]bool
-	move     Move // the move that this pass starts, if any
+	cordons  map[*v1alpha1.VolumeObject]int // see findHealthy
+	move     Move                           // the move that this pass starts, if any
 
 	placer  *placer
 	guards  *guardRules
@@ -183,7 +184,7 @@ func (d *Decider) newPass(s *State) *pass {
 	p.pods, p.summary = &podRules{p}, &summarizer{p}
 	p.BuildIndex()
 	p.classifyNodes()
-	p.healthy = p.findHealthy()
+	p.healthy, p.cordons = p.findHealthy()
 	return p
 }
 

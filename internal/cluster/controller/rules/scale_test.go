@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -119,4 +120,24 @@ func TestSteadyVolumesAreStillReconciled(t *testing.T) {
 		w.Nodes[o.Status.OwnerNode].Report.Replicas[health.ReplicaKey(o.ID(), o.Status.Members[0].Replica)] = r
 	}
 	require.Equal(t, len(w.Volumes), updates(8), "timers must keep running while a volume is skipped")
+}
+
+func TestVolumesOnCordonedNodesWaitCheaply(t *testing.T) {
+	w, pass := largeWorld(150)
+	due := func() int {
+		p := w.decider.newPass(&w.State)
+		p.grants = p.newGrantRules()
+		volumes, _ := p.splitSteady()
+		return len(volumes)
+	}
+	for _, n := range w.Nodes {
+		n.Object.Spec.Unschedulable = true
+	}
+	require.Equal(t, len(w.Volumes), due(), "a cordon must not wait for the rotation")
+	pass(time.Second)
+	require.LessOrEqual(t, due(), steadyPerPass)
+
+	w.Nodes["new"] = Node{Object: &corev1.Node{}, Report: &health.Node{Keeper: true, Free: 1 << 40}}
+	require.True(t, slices.ContainsFunc(pass(time.Second), func(a Action) bool { return a.Reason == "CopyExchanged" }),
+		"replicas leave as soon as there is another node")
 }
