@@ -88,6 +88,9 @@ func (p *Planner) limitByWitness(v *View) Wanted {
 
 // evictLaggard removes a voter for which the witness retains more than its limit, if that voter is
 // unresponsive or out of space. It also demotes the witness if only two voters would remain.
+//
+// An unresponsive voter stays until an owner on another replica writes through this leader. The log does
+// not grow before that, and the voter may host an owner that still has a quorum with the witness.
 func (p *Planner) evictLaggard(v *View) Step {
 	for _, m := range v.Wanted {
 		r := p.reports[m.ID]
@@ -96,8 +99,9 @@ func (p *Planner) evictLaggard(v *View) Step {
 		}
 		id := r.Laggard
 		responds := v.Tick-p.lastSeen[id] < absentTicks || v.Peers[id].Active
-		present := responds && !slices.Contains(v.OutOfSpace, id)
-		if id == v.ID || id == m.ID || !v.votes(id) || present {
+		mayOwn := v.Proposer == 0 || v.Proposer == id
+		stays := (responds || mayOwn) && !slices.Contains(v.OutOfSpace, id)
+		if id == v.ID || id == m.ID || !v.votes(id) || stays {
 			continue
 		}
 		changes := []pb.ConfChangeSingle{remove(id)}
