@@ -58,8 +58,10 @@ func (s *spans) synced(start, end int64, alone bool) {
 }
 
 // addSyncTimes adds the timing of a sync to the append responses that have been waiting for it from
-// the time since.
+// the time since. A sync can cover a write that arrived after its start. Only the time after the
+// arrival counts, because the leader ignores timings that exceed the round trip.
 func addSyncTimes(responses []consensus.Message, since, start, end int64) {
+	start = max(start, since)
 	for _, m := range responses {
 		if m.Raft.Type == pb.MsgAppResp && !m.Raft.Reject {
 			wire.SetSyncTimes(m.Raft, start-since, end-start)

@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/internal/replication/consensus"
+	"github.com/remora-storage/remora/internal/replication/wire"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -34,4 +36,14 @@ func TestLateResponseGoesToItsOwnCommit(t *testing.T) {
 	require.NoError(t, err)
 	second := hex.EncodeToString(commits[1][:])
 	require.Contains(t, string(exported), `"parentSpanId":"`+second+`","name":"replicate"`)
+}
+
+func TestSyncTimesFitIntoTheRoundTrip(t *testing.T) {
+	const start, end = 100, 200
+	for since, want := range map[int64][2]int64{70: {30, 100}, 140: {0, 60}} {
+		responses := []consensus.Message{{Raft: &pb.Message{Type: pb.MsgAppResp}}}
+		addSyncTimes(responses, since, start, end)
+		waited, synced := wire.SyncTimes(responses[0].Raft)
+		require.Equal(t, want, [2]int64{waited, synced}, "a write at %d", since)
+	}
 }
