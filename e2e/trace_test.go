@@ -147,6 +147,10 @@ func syncInTrace(args []string) error {
 func TestSpansOfReplicas(t *testing.T) {
 	t.Parallel()
 	i := startThreeReplicas(t)
+	// Only the leader receives the times of the peers, and a keeper can win the first election.
+	require.Eventually(t, func() bool {
+		return metrics(t, filepath.Join(i.dir, "run", "db-0", "sidecar.sock"))["remora_replica_leads"] == 1
+	}, time.Minute, 20*time.Millisecond, "the pod's replica does not become the leader")
 	// A commit needs only the local replica and one peer, so the slower peer may respond after the
 	// commit has ended. Repeat the write until both peers have been seen.
 	peers := map[string]bool{}
@@ -167,7 +171,7 @@ func TestSpansOfReplicas(t *testing.T) {
 			}
 			for _, stage := range []string{"queue", "journal"} {
 				child := find(spans, func(o span) bool { return o.Name == stage && o.ParentSpanID == s.SpanID && o.TraceID == s.TraceID })
-				require.NotNil(t, child, "replicate has no child %s", stage)
+				require.NotNil(t, child, "replicate below %s has no child %s", commit.Name, stage)
 				require.GreaterOrEqual(t, child.nanoseconds(t, "start"), s.nanoseconds(t, "start"))
 				require.LessOrEqual(t, child.nanoseconds(t, "end"), s.nanoseconds(t, "end"))
 			}
