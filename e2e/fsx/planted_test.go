@@ -17,6 +17,7 @@ func TestPlantedStaleReads(t *testing.T) {
 	const dir = "sidecar/session/"
 	for name, edit := range map[string]planted.Edit{
 		"attributes outlast their grant": {File: dir + "remoteattrs.go", Old: "case t.mayBeOpen(a.Ino):", New: "case false:"},
+		"SETATTR hides earlier writes":   {File: dir + "remoteattrs.go", Old: "out.Mtimensec ^= 1", New: ""},
 		"a lock refreshes no other file": {File: dir + "remote_locks.go", Old: "return pages.acquire(q, &reply)", New: "return true"},
 	} {
 		t.Run(name, func(t *testing.T) {

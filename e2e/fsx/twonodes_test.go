@@ -52,7 +52,9 @@ func useOnTwoNodes(args []string) error {
 		w.nodes[i] = &side{path: args[i], writer: -1}
 		err = w.nodes[i].openReader()
 	}
-	steps := []func(n, other *side) error{w.reopen, w.write, w.write, w.write, w.truncate, w.store, w.read, w.read, w.read, w.load}
+	steps := []func(n, other *side) error{
+		w.reopen, w.write, w.write, w.write, w.truncate, w.touch, w.store, w.read, w.read, w.read, w.load,
+	}
 	for op := 0; op < ops && err == nil; op++ {
 		i := w.r.IntN(2)
 		if err = steps[w.r.IntN(len(steps))](w.nodes[i], w.nodes[1-i]); err != nil {
@@ -151,7 +153,18 @@ func (w *twoNodes) truncate(n, other *side) error {
 		return nil
 	}
 	size := w.r.IntN(maxTwoNodes)
+	if w.r.IntN(4) == 0 { // the kernel then keeps its pages
+		size = len(w.content)
+	}
 	return w.changed("truncate", unix.Ftruncate(n.writer, int64(size)), other, func() { w.resize(size) })
+}
+
+// touch changes only attributes. The reply has those of the other mount's writes, too.
+func (w *twoNodes) touch(n, _ *side) error {
+	if w.r.IntN(2) == 0 {
+		return w.expect("chmod", unix.Fchmod(n.reader, 0o600|uint32(w.r.IntN(0o100))), false, 0)
+	}
+	return w.expect("utimes", unix.Futimes(n.reader, nil), false, 0)
 }
 
 func (w *twoNodes) store(n, other *side) error {
@@ -163,15 +176,15 @@ func (w *twoNodes) store(n, other *side) error {
 	}
 	at := w.r.IntN(len(w.content))
 	data := w.data(min(1+w.r.IntN(100), len(w.content)-at))
-	err := faulting(func() { copy(n.page[at:], data) })
+	err, refusal := faulting(func() { copy(n.page[at:], data) }), unix.EIO // an overwritten map may raise SIGBUS
 	if err == nil {
-		err = unix.Msync(n.page, unix.MS_SYNC)
+		err, refusal = unix.Msync(n.page, unix.MS_SYNC), unix.EBUSY
 	}
 	if err == nil {
 		copy(w.content[at:], data)
 		n.mapped = true
 	}
-	if err = w.expect("store", err, n.overwritten, unix.EBUSY); err != nil || !n.overwritten {
+	if err = w.expect("store", err, n.overwritten, refusal); err != nil || !n.overwritten {
 		return err
 	}
 	_ = n.closeWriter() // reports the failed store again

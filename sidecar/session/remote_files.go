@@ -52,6 +52,9 @@ func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 		defer r.w.s.known(q.Ino) // expires the cached attributes
 	}
 	_, status := r.attr(q, out)
+	if status.Ok() {
+		r.inodes.deferVersion(q.Ino, out)
+	}
 	return status
 }
 

@@ -4,6 +4,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/sidecar/internal/remote"
@@ -17,6 +19,9 @@ import (
 //  2. The first reply with a new version gets none. Expiring it would make the kernel discard the reply, and read
 //     with the version before.
 //  3. Any other file always gets a timeout, because LOOKUP precedes each use. If no grant covers it, OPEN expires it.
+//  4. The kernel accepts the mtime in the reply to SETATTR without dropping pages, which would hide the writes of
+//     other mounts. For an open file, that reply therefore has an inexact mtime and no timeout. A notification
+//     cannot replace this, because a truncation blocks the writeback for which the notification would wait.
 
 // attrState is the part of a remoteInode for these rules.
 type attrState struct {
@@ -25,7 +30,7 @@ type attrState struct {
 	unbacked bool   // or without one
 }
 
-// mayBeOpen reports whether rules 1 and 2 apply. t.mu must be held.
+// mayBeOpen reports whether rules 1, 2 and 4 apply. t.mu must be held.
 func (t *remoteInodes) mayBeOpen(ino meta.Ino) bool { return t.unknownOpens || len(t.opened[ino]) > 0 }
 
 // timeout returns how long the kernel may keep attributes that it is about to get.
@@ -62,6 +67,17 @@ func (t *remoteInodes) createdTimeout(a *cachefs.Attr, flags uint32) time.Durati
 	}
 	in.unbacked = true
 	return remote.KernelCacheTime
+}
+
+// deferVersion applies rule 4 to the reply to a SETATTR. The next GETATTR then has the first true version.
+func (t *remoteInodes) deferVersion(ino meta.Ino, out *fuse.AttrOut) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if out.IsRegular() && t.mayBeOpen(ino) {
+		t.entry(ino).given = 0
+		out.Mtimensec ^= 1
+		out.SetTimeout(0)
+	}
 }
 
 // withdraw implements remote.Client.OnWithdrawal. It reports whether any of the files may be open.
