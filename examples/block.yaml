@@ -26,7 +26,7 @@ spec:
     spec:
       containers:
         - name: build
-          image: golang:1.26
+          image: golang:1.27
           command: [sleep, infinity]
           volumeMounts:
             - name: data

@@ -15,7 +15,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: build
-          image: golang:1.26
+          image: golang:1.27
           command: ["sh", "-c", "cd /work && git clone --depth 1 https://go.googlesource.com/example && cd example/hello && go build"]
           volumeMounts:
             - name: work

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 90
     # The tests need Debian 12, root, FUSE and loop devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5

@@ -26,7 +26,7 @@ jobs:
       - name: Check for vulnerabilities, and build
         run: >-
           docker run --rm --volume "$PWD:/src" --workdir /src --env VERSION --env REPOSITORY --env DOWNLOADS
-          golang:1.26-bookworm bash -ec
+          golang:1.27-bookworm bash -ec
           'git config --global --add safe.directory /src; make vulns VULNDB=https://vuln.go.dev; make release'
       - name: Push the image and the chart
         env:

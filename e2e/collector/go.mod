@@ -1,7 +1,7 @@
 // An OpenTelemetry Collector for tests. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/collector
 
-go 1.26.0
+go 1.27.0
 
 require (
 	go.opentelemetry.io/collector/component v1.73.0

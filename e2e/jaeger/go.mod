@@ -2,7 +2,7 @@
 // This version takes OTLP, and has less than half the packages of the newest.
 module github.com/remora-storage/remora/e2e/jaeger
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/jaegertracing/jaeger/cmd/all-in-one
 

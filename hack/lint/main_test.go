@@ -62,7 +62,7 @@ func TestEveryLinterReports(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	lint := func(deniedImport string) string {
 		for name, text := range map[string]string{
-			"go.mod":         "module a\ngo 1.26\n",
+			"go.mod":         "module a\ngo 1.27\n",
 			"a.go":           faultySource,
 			".depguard.yaml": "all: {listMode: lax, deny: {" + deniedImport + ": denied}}",
 		} {

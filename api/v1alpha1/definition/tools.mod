@@ -1,7 +1,7 @@
 // controller-gen has a module file of its own: it wants another Raft than the product.
 module github.com/remora-storage/remora
 
-go 1.26.0
+go 1.27.0
 
 tool sigs.k8s.io/controller-tools/cmd/controller-gen
 

@@ -1,7 +1,7 @@
 // The CloudNativePG operator, unmodified, for the cluster tests. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/cluster/cnpg
 
-go 1.26.6
+go 1.27.0
 
 tool github.com/cloudnative-pg/cloudnative-pg/cmd/manager
 

@@ -1,7 +1,7 @@
 // Istio's sidecar injector, for the strict cluster.
 module github.com/remora-storage/remora/e2e/cluster/istio
 
-go 1.26.0
+go 1.27.0
 
 require istio.io/istio v0.0.0-20260827124520-eed52ebb66ad
 

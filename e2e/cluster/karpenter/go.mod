@@ -1,7 +1,7 @@
 // Karpenter with a provider for the test cluster, for the cluster tests. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/cluster/karpenter
 
-go 1.26.6
+go 1.27.0
 
 require (
 	k8s.io/api v0.35.1

@@ -1,7 +1,7 @@
 // kube-network-policies, unmodified, for the strict cluster. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/cluster/networkpolicies
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/armon/go-radix v1.0.0 // indirect

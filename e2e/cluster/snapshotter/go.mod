@@ -1,7 +1,7 @@
 // Kubernetes' snapshot-controller, unmodified, for the cluster tests. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/cluster/snapshotter
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/kubernetes-csi/external-snapshotter/v8/cmd/snapshot-controller
 

@@ -1,7 +1,7 @@
 // Velero, for tests. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/cluster/velero
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/sirupsen/logrus v1.9.4

@@ -1,7 +1,7 @@
 // The program versitygw, an S3 gateway, for tests and `make dev`. It is built, and not linked.
 module github.com/remora-storage/remora/e2e/gateway/versitygw
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/versity/versitygw/cmd/versitygw
 
