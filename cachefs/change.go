@@ -66,11 +66,10 @@ type chunkChange struct {
 func (fs *FS) begin(caller *Caller) *change {
 	t := fs.cfg.Now()
 	k, m := &recordAlloc{}, &changeAlloc{}
-	k.rec = record.Record{Header: record.Header{
+	k.rec = record.Record{
 		Kind:    record.Change,
 		Name:    record.Name{Epoch: fs.cfg.Epoch, Incarnation: fs.cfg.Incarnation, Seq: fs.seq + 1},
-		Session: fs.cfg.Session, Unique: caller.Client.requestID(caller.Unique), Time: t.UnixNano(),
-	}, Muts: k.muts[:0], Ops: k.ops[:0]}
+		Session: fs.cfg.Session, Unique: caller.Client.requestID(caller.Unique), Time: t.UnixNano(), Muts: k.muts[:0], Ops: k.ops[:0]}
 	m.change = change{fs: fs, caller: caller, counters: fs.counters, unwritten: fs.unwritten, now: meta.TimeOf(t), began: caller.IO.Began(), rec: &k.rec, spareSeals: k.seals[:],
 		xattrBytes: fs.xattrs.bytes, inodes: m.inodes[:0], chunks: m.chunks[:0], plaintext: m.plaintext[:0]}
 	return &m.change

@@ -21,8 +21,7 @@ type missingBlocksError struct {
 }
 
 func wrapAbsent(id chunkID, first, count uint32, err error) error {
-	var absent *store.AbsentError
-	if !errors.As(err, &absent) {
+	if _, ok := errors.AsType[*store.AbsentError](err); !ok {
 		return err
 	}
 	return &missingBlocksError{id: id, first: first, count: count, cause: err}

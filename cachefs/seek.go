@@ -49,7 +49,7 @@ func (v *view) seekData(ino meta.Ino, off, end uint64) (uint64, error) {
 			return false, err
 		}
 		start := meta.ChunkIndex(key) * record.ChunkSize
-		for b := uint32(0); b < record.ChunkBlocks; b++ {
+		for b := range uint32(record.ChunkBlocks) {
 			if at := start + uint64(b)*record.BlockSize; at+record.BlockSize > off && ch.Blocks.Has(b) {
 				found = max(at, off)
 				return false, nil

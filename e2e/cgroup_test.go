@@ -34,7 +34,7 @@ func newCgroup(t *testing.T, controller string) *testCgroup {
 		require.Eventually(t, func() bool {
 			// A test may stop its processes in a later cleanup.
 			pids, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-			for _, pid := range strings.Fields(string(pids)) {
+			for pid := range strings.FieldsSeq(string(pids)) {
 				_ = cgroup.Release(controller, pid) // the process may have exited
 			}
 			err := syscall.Rmdir(dir) // fails while exiting processes are still in the cgroup

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -37,9 +38,7 @@ func (c *comparer) times() {
 		},
 		"link the other": func(p string) error { return unix.Link(c.in("spare"), c.in("d/linked")) },
 	}
-	for name, do := range changes {
-		all[name] = do
-	}
+	maps.Copy(all, changes)
 	delete(all, "read") // only ext4 updates atime on reads
 	for _, name := range slices.Sorted(keysOf(all)) {
 		mustDo(os.Mkdir(c.in("d"), 0o755))

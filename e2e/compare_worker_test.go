@@ -60,8 +60,7 @@ func (c *comparer) report(what string, results ...any) {
 	var b strings.Builder
 	for _, r := range results {
 		if err, ok := r.(error); ok {
-			var e syscall.Errno
-			if errors.As(err, &e) {
+			if e, ok := errors.AsType[syscall.Errno](err); ok {
 				r = unix.ErrnoName(e)
 			}
 		}

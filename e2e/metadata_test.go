@@ -69,7 +69,7 @@ func TestFilesInSnapshots(t *testing.T) {
 	i.worker("", "file-handle", i.mount("db-0"), ".snapshots/first/born").run(time.Minute)
 
 	numbers := map[float64]bool{}
-	for _, text := range strings.Fields(i.inVolume("stat -c %i . born db .snapshots .snapshots/first .snapshots/first/born .snapshots/first/db")) {
+	for text := range strings.FieldsSeq(i.inVolume("stat -c %i . born db .snapshots .snapshots/first .snapshots/first/born .snapshots/first/db")) {
 		n, err := strconv.ParseFloat(text, 64)
 		require.NoError(t, err)
 		require.Less(t, n, float64(1<<53))

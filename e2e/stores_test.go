@@ -28,7 +28,6 @@ import (
 	"github.com/remora-storage/remora/internal/buckettest"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
-	"github.com/remora-storage/remora/tiering/bucket/s3"
 )
 
 // TestStores runs the conformance suite and the life of a volume against real servers on loopback.
@@ -144,7 +143,7 @@ func (s *store) open() (url string, end *emulated.Endpoint) {
 	if url = s.url; url == "" {
 		url = s.createBucket()
 	}
-	raw, err := connect.Open(connect.Config{Config: s3.Config{URL: url, AccessKey: s.access, SecretKey: s.secret}, AzureKey: s.secret})
+	raw, err := connect.Open(connect.Config{URL: url, AccessKey: s.access, SecretKey: s.secret, AzureKey: s.secret})
 	require.NoError(s.t, err)
 	end = emulated.New(raw)
 	require.NoError(s.t, bucket.New(end, bucket.Config{}).Check(s.t.Context()))

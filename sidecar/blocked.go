@@ -22,7 +22,7 @@ func (s *sidecar) stalls() []host.Stall {
 	for _, v := range s.remotes {
 		if c, name := v.remote.Load(), v.binding.Name(); c != nil {
 			waited, addresses := c.Disconnected()
-			all = append(all, host.Stall{For: waited, Blocked: health.Blocked{Volume: name, Unreachable: s.host.NodesAt(name, addresses)}})
+			all = append(all, host.Stall{For: waited, Volume: name, Unreachable: s.host.NodesAt(name, addresses)})
 		}
 	}
 	return all

@@ -88,7 +88,7 @@ func (v *volume) measureDisk(ctx context.Context) {
 // requests also make an idle mount notice that its owner is gone.
 func (v *volume) measureRemote(ctx context.Context, owner *remote.Client) {
 	for wait := time.Duration(0); backoff.Sleep(ctx, wait); wait = measureEvery {
-		reply, err := owner.Do(&remote.Request{Args: remote.Args{Op: remote.OpStatfs}})
+		reply, err := owner.Do(&remote.Request{Op: remote.OpStatfs})
 		if err != nil {
 			return
 		}

@@ -274,8 +274,8 @@ func (v *volume) ownerRecord() (*record.Record, error) {
 		return nil, fmt.Errorf("generate an encryption salt: %w", err)
 	}
 	return &record.Record{
-		Header: record.Header{Kind: record.Owner, Time: v.s.cfg.now().UnixNano(),
-			Name: record.Name{Epoch: record.Epoch(o.Epoch), Incarnation: record.Incarnation(o.Incarnation)}},
+		Kind: record.Owner, Time: v.s.cfg.now().UnixNano(),
+		Name: record.Name{Epoch: record.Epoch(o.Epoch), Incarnation: record.Incarnation(o.Incarnation)},
 		Muts: []record.Mutation{{Key: meta.SaltKey(o.Incarnation), Value: value}},
 	}, nil
 }

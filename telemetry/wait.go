@@ -148,10 +148,10 @@ func (t *timeline) copyParts(w *wait) {
 		}
 	}
 	if t.leaderless != 0 {
-		w.add(part{event: event{kind: eventElection, interval: interval{t.leaderless, w.end}}})
+		w.add(part{kind: eventElection, interval: interval{t.leaderless, w.end}})
 	}
 	if t.leader != 0 && w.peer == 0 { // only the leader knows which of its followers was slow
-		w.add(part{event: event{kind: eventAck, peer: t.leader, interval: w.before}, needed: true})
+		w.add(part{kind: eventAck, peer: t.leader, interval: w.before, needed: true})
 		return
 	}
 	w.addLate(t.voters)
@@ -169,7 +169,7 @@ func (w *wait) addLate(voters []uint64) {
 	for _, id := range voters {
 		acked := func(p part) bool { return p.peer == id && (p.needed || p.start >= w.start || sent < w.start) }
 		if sent < w.end && !slices.ContainsFunc(w.parts[:w.count], acked) {
-			w.add(part{event: event{kind: eventAck, peer: id, interval: interval{sent, w.end}}, late: true})
+			w.add(part{kind: eventAck, peer: id, interval: interval{sent, w.end}, late: true})
 		}
 	}
 }

@@ -52,7 +52,7 @@ func Watchers(o *v1alpha1.VolumeObject) []string {
 // NewObject returns the object for a new volume, without an owner. replicas is the desired number;
 // two replicas always have a witness.
 func NewObject(namespace, name, class string, size int64, replicas int) *v1alpha1.VolumeObject {
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
+	o := &v1alpha1.VolumeObject{Namespace: namespace, Name: name}
 	o.Set(v1alpha1.Volume{Class: class, Size: size, Group: NewID()})
 	if replicas > 1 {
 		o.Spec.Replicas, o.Spec.Witness = replicas, replicas == 2

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
@@ -42,10 +41,10 @@ func ParseTombstone(m *corev1.ConfigMap) (t Tombstone, err error) {
 func (t Tombstone) ConfigMap(version string) *corev1.ConfigMap {
 	text, _ := json.Marshal(t) // plain data, so encoding cannot fail
 	return &corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "deleted-" + string(t.Volume.UID),
-			ResourceVersion: version,
-			Labels:          map[string]string{LabelTombstone: "", LabelKeyNamespace: t.Volume.Namespace}},
-		Data: map[string]string{tombstoneKey: string(text)},
+		Namespace: v1alpha1.KeysNamespace, Name: "deleted-" + string(t.Volume.UID),
+		ResourceVersion: version,
+		Labels:          map[string]string{LabelTombstone: "", LabelKeyNamespace: t.Volume.Namespace},
+		Data:            map[string]string{tombstoneKey: string(text)},
 	}
 }
 

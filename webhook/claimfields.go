@@ -69,7 +69,7 @@ func (w *work) checkClaims(t corev1.PodTemplateSpec, s spec.Spec) {
 
 func (c *claimCheck) report(warning bool, key, value, what, allowed, fix string) {
 	f := Finding{Volume: c.volume.Name, Warning: warning, Template: c.template,
-		Problem: spec.Problem{Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix}}
+		Key: key, Value: value, HasValue: value != "", What: what, Allowed: allowed, Fix: fix}
 	switch {
 	case c.options.OnFinding != nil:
 		c.options.OnFinding(f)

@@ -174,7 +174,7 @@ func TestPodsOfAStatefulSetReplaceSeparateClaims(t *testing.T) {
 	require.Equal(t, map[string]string{"pages": "wiki"}, spec.ReplacedClaims(&out.Workloads[1].Template.ObjectMeta))
 
 	template := out.Workloads[0].Template
-	pod := corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod := corev1.Pod{APIVersion: "v1", Kind: "Pod", ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 	pod.Name, pod.OwnerReferences = "db-1", []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db", Controller: new(true)}}
 	data, err := json.Marshal(pod)
 	require.NoError(t, err)

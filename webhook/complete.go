@@ -46,7 +46,7 @@ func Complete(data, old []byte, sizeOfClaim func(name string) string) ([]byte, [
 	had := claims(before)
 	var problems []spec.Problem
 	changed := false
-	for _, name := range strings.Split(annotation(spec.KeyVolumes), ",") {
+	for name := range strings.SplitSeq(annotation(spec.KeyVolumes), ",") {
 		name = strings.TrimSpace(name)
 		size := name + "." + spec.Domain + "/" + spec.AttrSize
 		source := annotation(name + "." + spec.Domain + "/" + spec.AttrReplaces)

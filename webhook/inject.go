@@ -179,7 +179,7 @@ func (in *injector) note(f File, d *document, object string, ps ...spec.Problem)
 // read splits a file into documents and parses them, recording any errors.
 func (in *injector) read(f File) (docs []*document) {
 	whole := func(what, allowed, fix string) {
-		in.bad(f, &document{segment: segment{number: 1}}, "", spec.Problem{Key: "manifest", What: what, Allowed: allowed, Fix: fix})
+		in.bad(f, &document{number: 1}, "", spec.Problem{Key: "manifest", What: what, Allowed: allowed, Fix: fix})
 	}
 	const allowed = "YAML or JSON in UTF-8, UTF-16 or UTF-32"
 	if len(f.Data) > MaxFile {

@@ -146,7 +146,7 @@ func FuzzInject(f *testing.F) {
 		for _, m := range modes() {
 			out, err := Inject([]File{{"in", data}}, Options{Mode: m})
 			if err != nil {
-				for _, line := range strings.Split(err.Error(), "\n") {
+				for line := range strings.SplitSeq(err.Error(), "\n") {
 					require.True(t, strings.HasPrefix(line, "in: document "), line)
 				}
 				continue

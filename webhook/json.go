@@ -165,11 +165,11 @@ func writeString(b *bytes.Buffer, s string) {
 // indentJSONLike indents text in the style of like, using the indentation of its second line. If
 // like is a single line, text is returned unchanged.
 func indentJSONLike(text, like []byte) []byte {
-	newline := bytes.IndexByte(like, '\n')
-	if newline < 0 {
+	_, after, ok := bytes.Cut(like, []byte{'\n'})
+	if !ok {
 		return text
 	}
-	rest := like[newline+1:]
+	rest := after
 	indent := rest[:len(rest)-len(bytes.TrimLeft(rest, " \t"))]
 	var b bytes.Buffer
 	if err := json.Indent(&b, text, "", string(indent)); err != nil {

@@ -12,8 +12,8 @@ import (
 
 // withClaim returns a pod whose container declares the given ports, and the Spec of its claim.
 func withClaim(annotations map[string]string, ports ...corev1.ContainerPort) (corev1.PodTemplateSpec, spec.Spec, []spec.Problem) {
-	pod := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Ports: ports}}}}
-	pod.Annotations = annotations
+	pod := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Ports: ports}}},
+		Annotations: annotations}
 	s, problems := spec.Parse(annotations, spec.BuiltIn(), spec.ReplicatedClass)
 	s = s.WithProvisioned([]spec.Provisioned{{Volume: "data", Class: spec.ReplicatedClass, Replicas: 3}}, spec.BuiltIn())
 	return pod, s, append(problems, Check(pod, nil, s, Node)...)

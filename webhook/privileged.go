@@ -82,7 +82,7 @@ func (c Config) root() string {
 
 func hostPath(name, dir string) corev1.Volume {
 	create := corev1.HostPathDirectoryOrCreate
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: &create}}}
+	return corev1.Volume{Name: name, HostPath: &corev1.HostPathVolumeSource{Path: dir, Type: &create}}
 }
 
 // isMountsHostPath reports whether v is the hostPath that represents a Remora volume in privileged
@@ -95,10 +95,10 @@ func isMountsHostPath(v corev1.Volume) bool {
 // matches the default token volume, and is added even if the pod disables automounting.
 func token() corev1.Volume {
 	seconds, mode := int64(tokenTime), int32(0o644)
-	return corev1.Volume{Name: tokenVolume, VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{DefaultMode: &mode, Sources: []corev1.VolumeProjection{
+	return corev1.Volume{Name: tokenVolume, Projected: &corev1.ProjectedVolumeSource{DefaultMode: &mode, Sources: []corev1.VolumeProjection{
 		{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{ExpirationSeconds: &seconds, Path: "token"}},
-		{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "kube-root-ca.crt"}, Items: []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}}}},
-	}}}}
+		{ConfigMap: &corev1.ConfigMapProjection{Name: "kube-root-ca.crt", Items: []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}}}},
+	}}}
 }
 
 // redirectMounts points the containers' volume mounts at the sidecar's mounts in privileged mode,

@@ -146,7 +146,7 @@ func requested(claim *yaml.Node) string {
 // It does so even without a "replaces" annotation, so that the user is not also told that the size
 // is missing.
 func (w *work) sizes(pod *yaml.Node, annotations map[string]string) {
-	for _, name := range strings.Split(annotations[spec.KeyVolumes], ",") {
+	for name := range strings.SplitSeq(annotations[spec.KeyVolumes], ",") {
 		name = strings.TrimSpace(name)
 		key := name + "." + spec.Domain + "/"
 		if _, sized := annotations[key+spec.AttrSize]; sized {

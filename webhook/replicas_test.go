@@ -15,10 +15,10 @@ func TestPreferenceIsAddedAndRemoved(t *testing.T) {
 	for _, authors := range []*corev1.Affinity{nil, {NodeAffinity: &corev1.NodeAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{zone, zone}}}}} {
 		const istio = "traffic.sidecar.istio.io/excludeOutboundPorts"
-		pod := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Affinity: authors}}
-		pod.Annotations = map[string]string{istio: "5432"}
+		pod := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Affinity: authors},
+			Annotations: map[string]string{istio: "5432"}}
 		s := spec.Spec{Volumes: []spec.Volume{{Name: "data", Replicas: 3}}}
-		live := Live{Preference: Preference{Preferred: []string{"n2", "n3"}, Avoided: []string{"n1"}}}
+		live := Live{Preferred: []string{"n2", "n3"}, Avoided: []string{"n1"}}
 		injected := Patch(pod, s, Node, Config{}, live)
 		require.Equal(t, "5432,9442", injected.Annotations[istio])
 		require.Equal(t, []string{"n1"}, AvoidedBy(injected.Annotations))

@@ -24,8 +24,8 @@ func (in *injector) readSnapshots(f File, d *document, o object) {
 	if twice := duplicate(o.node); twice != nil {
 		r.problems = append(r.problems, duplicateProblem(d, twice))
 	}
-	s := v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Name: text(o.node, "metadata", "name"),
-		Namespace: cmp.Or(text(o.node, "metadata", "namespace"), metav1.NamespaceDefault)}}
+	s := v1alpha1.SnapshotSchedule{Name: text(o.node, "metadata", "name"),
+		Namespace: cmp.Or(text(o.node, "metadata", "namespace"), metav1.NamespaceDefault)}
 	same := func(x v1alpha1.SnapshotSchedule) bool { return x.Name == s.Name && x.Namespace == s.Namespace }
 	var problems []spec.Problem
 	switch fields := r.mapping("spec", o.node); {

@@ -205,7 +205,7 @@ const (
 
 func probe(probeTarget string) corev1.Probe {
 	return corev1.Probe{
-		ProbeHandler:   corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", "0" + probeTarget}}},
+		Exec:           &corev1.ExecAction{Command: []string{"/bin/remora-init", "ready", "0" + probeTarget}},
 		TimeoutSeconds: probeTimeout,
 	}
 }
@@ -298,12 +298,12 @@ func podVolume(m Mode, cfg Config, v spec.Volume) corev1.Volume {
 }
 
 func inline(name string, attributes map[string]string) corev1.Volume {
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: Driver, VolumeAttributes: attributes}}}
+	return corev1.Volume{Name: name, CSI: &corev1.CSIVolumeSource{Driver: Driver, VolumeAttributes: attributes}}
 }
 
 // isInline reports whether v is an inline CSI volume of the node plugin.
 func isInline(v corev1.Volume) bool { return v.CSI != nil && v.CSI.Driver == Driver }
 
 func emptyDir(name string) corev1.Volume {
-	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
+	return corev1.Volume{Name: name, EmptyDir: &corev1.EmptyDirVolumeSource{}}
 }

@@ -17,7 +17,7 @@ import (
 // API server or a service mesh adds to the sidecar are allowed.
 func Verify(t corev1.PodTemplateSpec, s spec.Spec, m Mode, cfg Config) []spec.Problem {
 	problems := Check(t, nil, s, m)
-	v := verifier{checker: checker{pod: &t.Spec, spec: s, mode: m}}
+	v := verifier{pod: &t.Spec, spec: s, mode: m}
 	if s.NeedsSidecar() {
 		v.sidecar(sidecar(s, m, cfg, &t.Spec), cfg)
 		v.order()

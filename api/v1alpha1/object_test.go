@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -31,7 +30,7 @@ func TestVolumeObjectCarriesEveryField(t *testing.T) {
 
 // TestSetKeepsEveryField fails if VolumeObject gains a field that a round trip through Volume resets.
 func TestSetKeepsEveryField(t *testing.T) {
-	o := &VolumeObject{TypeMeta: metav1.TypeMeta{APIVersion: APIVersion, Kind: KindVolume}}
+	o := &VolumeObject{APIVersion: APIVersion, Kind: KindVolume}
 	counter := new(0)
 	populate(t, reflect.ValueOf(&o.ObjectMeta).Elem(), counter)
 	populate(t, reflect.ValueOf(&o.Spec).Elem(), counter)
@@ -69,9 +68,9 @@ func populate(t *testing.T, v reflect.Value, counter *int) {
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			if v.Field(i).CanSet() {
-				populate(t, v.Field(i), counter)
+		for _, field := range v.Fields() {
+			if field.CanSet() {
+				populate(t, field, counter)
 			}
 		}
 	default:

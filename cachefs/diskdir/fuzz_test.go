@@ -19,7 +19,7 @@ func superFile(t testing.TB, magic [8]byte, v any) []byte {
 // FuzzSuper checks that arbitrary superblock bytes are either decoded or rejected, without a panic.
 func FuzzSuper(f *testing.F) {
 	f.Add(superFile(f, diskMagic, diskSuper{DiskID: "000102030405060708090a0b0c0d0e0f", Tenant: "t", SegmentBytes: 1 << 20}))
-	f.Add(superFile(f, replicaMagic, replicaSuper{ReplicaInfo: ReplicaInfo{Replica: 1, Group: 2, Volume: "v"}}))
+	f.Add(superFile(f, replicaMagic, replicaSuper{Replica: 1, Group: 2, Volume: "v"}))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		b = append(b, make([]byte, 2*copySize)...)[:2*copySize]

@@ -206,7 +206,7 @@ func (m *DecodeArena) decode(b []byte, sealer Sealer, absent []int) (*Record, er
 	}
 	r := &m.records.take(m.more, 1)[0]
 	r.Header = h
-	for i := 0; i < answered; i++ {
+	for i := range answered {
 		r.Answered = append(r.Answered, le.Uint64(b[8*i:]))
 	}
 	b = b[8*answered:]

@@ -14,7 +14,7 @@ func TestDecodeArena(t *testing.T) {
 	var all [][]byte
 	var want []*Record
 	for seq := range Seq(200) {
-		r := &Record{Header: Header{Kind: Change, Name: Name{1, 2, seq}}}
+		r := &Record{Kind: Change, Name: Name{1, 2, seq}}
 		for i := range int(seq % 5) {
 			r.Muts = append(r.Muts, Mutation{Key: fmt.Append(nil, "key", seq, i), Value: bytes.Repeat([]byte{byte(seq)}, i*100)})
 		}

@@ -19,7 +19,7 @@ func sample() *Record {
 		seals[i] = Seal{Incarnation: 7, Seq: 0x0000_8123_4567_89ab, N: uint16(i + 1), CRC: Checksum(data[:BlockSize]), Origin: 42, Block: uint32(3 + i)}
 	}
 	return &Record{
-		Header:   Header{Kind: Change, Name: Name{5, 7, 0x81234567}, Session: 0x1122334455667788, Unique: 1234, Time: 1_700_000_000_000_000_000},
+		Kind: Change, Name: Name{5, 7, 0x81234567}, Session: 0x1122334455667788, Unique: 1234, Time: 1_700_000_000_000_000_000,
 		Answered: []uint64{2, 4, 6},
 		Answer:   []byte("answer"),
 		Muts:     []Mutation{{Key: []byte("k1"), Value: []byte("v1")}, {Key: []byte("gone"), Value: []byte{}, Delete: true}},
@@ -59,7 +59,7 @@ func TestRoundTrip(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, r, got)
 
-	o := &Record{Header: Header{Kind: Owner, Name: Name{Epoch: 1, Incarnation: 1}}}
+	o := &Record{Kind: Owner, Name: Name{Epoch: 1, Incarnation: 1}}
 	got, err = Decode(encode(t, o), nil)
 	require.NoError(t, err)
 	require.Equal(t, o, got)
@@ -78,7 +78,7 @@ func TestDecodeRefusesEveryTruncation(t *testing.T) {
 // TestDecodeRefusesNewerVersions checks that Decode rejects, rather than ignores, header values
 // that a later version might write.
 func TestDecodeRefusesNewerVersions(t *testing.T) {
-	good := encode(t, &Record{Header: Header{Kind: Owner, Name: Name{Epoch: 1, Incarnation: 1}}})
+	good := encode(t, &Record{Kind: Owner, Name: Name{Epoch: 1, Incarnation: 1}})
 	for at, value := range map[int]byte{4: 2, 5: 3, 6: 2, 7: 1, 22: 1, 23: 1, 84: 1, 91: 1, 92: 1, 95: 1} {
 		b := append([]byte(nil), good...)
 		b[at] = value
@@ -89,7 +89,7 @@ func TestDecodeRefusesNewerVersions(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add(encode(f, sample()))
-	f.Add(encode(f, &Record{Header: Header{Kind: Owner, Name: Name{Epoch: 1}}}))
+	f.Add(encode(f, &Record{Kind: Owner, Name: Name{Epoch: 1}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := Decode(b, nil)
 		if err != nil {

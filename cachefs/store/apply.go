@@ -222,7 +222,7 @@ func (c *blobCache) forChange(a *arena, o *record.BlockOp, touched map[record.Bl
 			slot = a.allocate(o.Count == record.ChunkBlocks)
 		}
 		delete(c.reserved, o.Blob)
-		b = &blob{residency: residency{slot: slot}, loaded: sealfile.AllGroups, pinned: true}
+		b = &blob{slot: slot, loaded: sealfile.AllGroups, pinned: true}
 		c.add(o.Blob, b)
 	}
 	if b.gone {

@@ -50,8 +50,8 @@ func TestBacklog(t *testing.T) {
 				var err error
 				for i := int64(1); i <= changes && err == nil; i++ {
 					err = s.Apply([]store.Entry{{Index: record.Index(i), Record: &record.Record{
-						Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: record.Epoch(i)}},
-						Muts:   []record.Mutation{{Key: meta.SaltKey(1), Value: make([]byte, 2<<10)}}}}})
+						Kind: record.Owner, Name: record.Name{Epoch: record.Epoch(i)},
+						Muts: []record.Mutation{{Key: meta.SaltKey(1), Value: make([]byte, 2<<10)}}}}})
 					if err == nil && !c.flushes {
 						_, err = s.Checkpoint()
 					}

@@ -34,8 +34,8 @@ func TestDeferredCompactions(t *testing.T) {
 			for range checkpoints {
 				index++
 				require.NoError(t, s.Apply([]store.Entry{{Index: index, Record: &record.Record{
-					Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: record.Epoch(index)}},
-					Muts:   []record.Mutation{{Key: meta.SaltKey(1), Value: make([]byte, 40)}}}}}))
+					Kind: record.Owner, Name: record.Name{Epoch: record.Epoch(index)},
+					Muts: []record.Mutation{{Key: meta.SaltKey(1), Value: make([]byte, 40)}}}}}))
 				_, err := s.Checkpoint()
 				require.NoError(t, err)
 				synctest.Wait()

@@ -238,7 +238,7 @@ func (s *Filler) newBlob(row *Want, whole bool) *blob {
 		slot = s.arena.allocate(whole)
 		s.blobs.reserved[row.Blob] = slot
 	}
-	return &blob{residency: residency{slot: slot, last: row.Last}, loaded: sealfile.AllGroups, pinned: true}
+	return &blob{slot: slot, last: row.Last, loaded: sealfile.AllGroups, pinned: true}
 }
 
 // fillBlob updates the blob's in-memory state so that the blocks that fillArena wrote become

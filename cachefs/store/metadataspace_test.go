@@ -25,7 +25,7 @@ func TestSealsOfDeletedContentAreReleased(t *testing.T) {
 	defer func() { require.NoError(t, s.Close()) }()
 	var index record.Index
 	apply := func(kind record.Kind, ops []record.BlockOp, placed ...store.Placement) {
-		r := &record.Record{Header: record.Header{Kind: kind, Name: record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(index)}}, Ops: ops}
+		r := &record.Record{Kind: kind, Name: record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(index)}, Ops: ops}
 		index++
 		require.NoError(t, s.Apply([]store.Entry{{Index: index, Record: r, Placed: placed}}))
 	}
@@ -59,7 +59,7 @@ func TestDeletedXattrsAreReleased(t *testing.T) {
 	defer func() { require.NoError(t, s.Close()) }()
 	var index record.Index
 	apply := func(kind record.Kind, muts ...record.Mutation) {
-		r := &record.Record{Header: record.Header{Kind: kind, Name: record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(index)}}, Muts: muts}
+		r := &record.Record{Kind: kind, Name: record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(index)}, Muts: muts}
 		index++
 		require.NoError(t, s.Apply([]store.Entry{{Index: index, Record: r}}))
 	}
@@ -88,7 +88,7 @@ func TestMetadataBytesOfAnIdleStoreIsCached(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	empty := s.MetadataBytes()
-	owner := &record.Record{Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: 1, Incarnation: 1}}}
+	owner := &record.Record{Kind: record.Owner, Name: record.Name{Epoch: 1, Incarnation: 1}}
 	require.NoError(t, s.Apply([]store.Entry{{Index: 1, Record: owner}}))
 	_, err = s.Checkpoint()
 	require.NoError(t, err)

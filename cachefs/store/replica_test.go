@@ -268,8 +268,7 @@ func (r *replica) requirePart(of *replica) (absent int) {
 				continue
 			}
 			e, err := r.store.Locate(w.Blob, i, 1)
-			var not *store.AbsentError
-			if errors.As(err, &not) {
+			if _, ok := errors.AsType[*store.AbsentError](err); ok {
 				absent++
 				continue
 			}
@@ -413,7 +412,7 @@ func (v *volume) own(r *replica, source cachefs.Source, format bool) {
 	salt := make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(salt, v.epoch)
 	_, _ = seeded{v.rng}.Read(salt[8:])
-	require.NoError(v.t, v.log.Append(&record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+	require.NoError(v.t, v.log.Append(&record.Record{Kind: record.Owner, Name: name,
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}, telemetry.SpanRef{}))
 	v.owner = r
 	v.log.applied = nil

@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -63,11 +64,9 @@ const nobody = 65534
 // does not.
 func programs(args []string) []*program {
 	serve := &program{args: args}
-	for _, a := range args {
-		if a == "--mode=privileged" {
-			serve.as = &syscall.Credential{Uid: nobody, Gid: nobody}
-			return []*program{{args: append([]string{args[0], "hold"}, args[2:]...)}, serve}
-		}
+	if slices.Contains(args, "--mode=privileged") {
+		serve.as = &syscall.Credential{Uid: nobody, Gid: nobody}
+		return []*program{{args: append([]string{args[0], "hold"}, args[2:]...)}, serve}
 	}
 	return []*program{serve}
 }
@@ -172,9 +171,9 @@ func anyRunning(all []*program) bool {
 
 // signalLast sends a signal to the last process in all that is still running.
 func signalLast(all []*program, s syscall.Signal) {
-	for i := len(all) - 1; i >= 0; i-- {
-		if all[i].pid != 0 {
-			_ = syscall.Kill(all[i].pid, s) // the process may have exited already
+	for _, a := range slices.Backward(all) {
+		if a.pid != 0 {
+			_ = syscall.Kill(a.pid, s) // the process may have exited already
 			return
 		}
 	}

@@ -127,8 +127,7 @@ func readManifest(name string, in io.Reader) (webhook.File, error) {
 	} else {
 		file, err := os.Open(name)
 		if err != nil {
-			var pathErr *os.PathError
-			if errors.As(err, &pathErr) {
+			if pathErr, ok := errors.AsType[*os.PathError](err); ok {
 				err = pathErr.Err
 			}
 			return f, err

@@ -81,7 +81,7 @@ the snapshot.`,
 func (g *groupFlags) createGroup(cmd *cobra.Command, name string, of v1alpha1.SnapshotSpec) (err error) {
 	ctx, stop := untilHangup(cmd.Context())
 	defer stop()
-	s := &group.Snapshot{Group: inventory.Group{Name: name},
+	s := &group.Snapshot{Name: name,
 		Warn: func(err error) { cmd.PrintErrln("warning:", err) }}
 	if _, err = dev.AccessOf(ctx, g.dir); err == nil {
 		s.Inventory, err = g.inventory(ctx)

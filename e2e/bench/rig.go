@@ -203,8 +203,8 @@ func parseMounts(table, dir string) []fuseMount {
 	var mounts []fuseMount
 	for line := range strings.Lines(table) {
 		fields := strings.Fields(line)
-		separator := strings.Index(line, " - ")
-		if len(fields) < 6 || separator < 0 || !strings.HasPrefix(line[separator+3:], "fuse") {
+		_, after, ok := strings.Cut(line, " - ")
+		if len(fields) < 6 || !ok || !strings.HasPrefix(after, "fuse") {
 			continue
 		}
 		if !strings.HasPrefix(fields[4], filepath.Clean(dir)+"/") {

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -156,10 +157,5 @@ func chmodSetID(c *check) {
 }
 
 func inGroup(u user, gid uint32) bool {
-	for _, g := range u.list() {
-		if g == gid {
-			return true
-		}
-	}
-	return u.gid == gid
+	return u.gid == gid || slices.Contains(u.list(), gid)
 }

@@ -151,8 +151,7 @@ func openRunning(c *check) {
 }
 
 func errnoIn(err error) error {
-	var errno syscall.Errno
-	if errors.As(err, &errno) {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno
 	}
 	return err

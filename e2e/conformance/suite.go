@@ -189,10 +189,9 @@ func (c *check) returned(err error, what string, want []error) {
 func got(err error) string { return "got " + name(err) }
 
 func name(err error) string {
-	var errno syscall.Errno
 	if err == nil {
 		return "success"
-	} else if errors.As(err, &errno) {
+	} else if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return unix.ErrnoName(errno)
 	}
 	return err.Error()

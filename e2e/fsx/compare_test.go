@@ -182,8 +182,7 @@ func (e *exerciser) sameParts(f *openFile, hole, data, end int64) error {
 func (e *exerciser) report(err error) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "after %d operations (%s, %s): %v\n", len(e.log), e.plan.p.name, e.can, err)
-	var m *mismatch
-	if errors.As(err, &m) {
+	if m, ok := errors.AsType[*mismatch](err); ok {
 		var lines []operation
 		for _, o := range e.log {
 			if e.touches(o, m) {

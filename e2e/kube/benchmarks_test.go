@@ -189,7 +189,7 @@ func (s *space) handlers() map[string]histogram {
 	all := map[string]histogram{}
 	pods, err := s.k.run(s.t.Context(), "", "-n", "remora-system", "get", "pods", "-l", "app.kubernetes.io/name=remora-webhook", "-o", "jsonpath={.items[*].metadata.name}")
 	require.NoError(s.t, err)
-	for _, pod := range strings.Fields(pods) {
+	for pod := range strings.FieldsSeq(pods) {
 		out := s.kubectl("get", "--raw", "/api/v1/namespaces/remora-system/pods/"+pod+":8080/proxy/metrics")
 		s.addHistograms(all, out, `(?m)^remora_admission_duration_seconds_bucket\{outcome="(\w+)",path="([^"]+)",le="([^"]+)"\} (\S+)$`)
 	}

@@ -171,7 +171,7 @@ func (s *space) renew(certificate string) {
 func (s *space) serials() (all []string) {
 	s.t.Helper()
 	out := s.kubectl("get", "pods", "-l", "app.kubernetes.io/name=remora-webhook", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.name}")
-	for _, pod := range strings.Fields(out) {
+	for pod := range strings.FieldsSeq(out) {
 		serial, err := s.serial(pod)
 		if err != nil {
 			s.t.Log("certificate of", pod, err)

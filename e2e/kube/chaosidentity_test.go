@@ -137,7 +137,7 @@ func (c *chaos) recreateNamespace(*workload, *rand.Rand) {
 	apply := func(manifest string) { c.retry("a manifest in "+s.name, func() error { return s.tryApply(manifest) }) }
 	start := func(annotation string) {
 		apply(fmt.Sprintf("{apiVersion: v1, kind: Namespace, metadata: {name: %s, labels: {remora.dev/injection: enabled}}}", s.name))
-		w := &workload{workloadKind: workloadKind{mount: localMount}, name: "app", mebibytes: 64, from: annotation}
+		w := &workload{mount: localMount, name: "app", mebibytes: 64, from: annotation}
 		apply(c.manifest(w))
 	}
 	remove := func() { kubectl("delete", "namespace", s.name, "--ignore-not-found", "--timeout=20s") }

@@ -87,7 +87,7 @@ func busyboxFiles(ctx context.Context) ([]image.File, error) {
 		{Path: "/run", Mode: fs.ModeDir | fs.ModeSticky | 0o777},
 	}
 	applets, err := exec.CommandContext(ctx, busybox, "--list").Output()
-	for _, a := range strings.Fields(string(applets)) {
+	for a := range strings.FieldsSeq(string(applets)) {
 		if a != "busybox" {
 			files = append(files, image.File{Path: "/bin/" + a, Mode: fs.ModeSymlink | 0o777, Link: "busybox"})
 		}
@@ -105,7 +105,7 @@ func withLibraries(ctx context.Context, programs ...string) ([]image.File, error
 		if err != nil {
 			return nil, fmt.Errorf("ldd %s: %w", p, err)
 		}
-		for _, word := range strings.Fields(string(out)) {
+		for word := range strings.FieldsSeq(string(out)) {
 			if strings.HasPrefix(word, "/") {
 				files = append(files, image.File{Path: word, Mode: 0o755, From: word})
 			}

@@ -118,7 +118,7 @@ func (c *cloud) launch(ctx context.Context, node string, claim []byte) error {
 	if err := json.Unmarshal(claim, &i); err != nil {
 		return err
 	}
-	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, Labels: i.Labels}, Spec: corev1.NodeSpec{ProviderID: i.Status.ProviderID,
+	object := &corev1.Node{Name: node, Labels: i.Labels, Spec: corev1.NodeSpec{ProviderID: i.Status.ProviderID,
 		Taints: []corev1.Taint{{Key: "karpenter.sh/unregistered", Effect: corev1.TaintEffectNoExecute}}}}
 	for apierrors.IsAlreadyExists(c.k.objects.Create(ctx, object.DeepCopy())) { // the previous instance's Node is being deleted
 		pause(ctx, time.Second)
@@ -130,7 +130,7 @@ func (c *cloud) launch(ctx context.Context, node string, claim []byte) error {
 func (c *cloud) dismantle(ctx context.Context, crds []string) error {
 	var errs []error
 	for _, node := range poolNodes {
-		object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}
+		object := &corev1.Node{Name: node}
 		errs = append(errs, c.k.cluster(ctx, "node-kill", node), os.RemoveAll(c.dataPath(node)), client.IgnoreNotFound(
 			c.k.objects.Patch(ctx, object, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`)))),
 			client.IgnoreNotFound(c.k.objects.Delete(ctx, object)))

@@ -75,7 +75,7 @@ func (k *kube) state(ctx context.Context, namespace string) string {
 		fmt.Fprintln(&all, tail(out, 15), err)
 	}
 	list, _ := k.run(ctx, "", "-n", namespace, "get", "pods", "-o", "name")
-	for _, p := range strings.Fields(list) {
+	for p := range strings.FieldsSeq(list) {
 		out, _ := k.run(ctx, "", "-n", namespace, "logs", p, "--all-containers", "--prefix", "--tail=12")
 		all.WriteString(out)
 	}

@@ -205,7 +205,7 @@ func (k *kube) rolledOut(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, o := range strings.Fields(all) {
+	for o := range strings.FieldsSeq(all) {
 		if _, err := k.run(ctx, "", "-n", "remora-system", "rollout", "status", o, "--timeout=240s"); err != nil {
 			return err
 		}

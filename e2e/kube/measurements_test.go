@@ -84,7 +84,7 @@ func (s *space) memory(namespace, part, container string) (lines []string) {
 			echo $(tr '\0' ' ' <$d/cmdline | cut -d' ' -f1) $(awk '/^Pss:/ {print $2}' $d/smaps_rollup) $(sed 's/.*) //' $d/stat | cut -d' ' -f12,13); done`, strings.Join(containers, "|")))
 		require.NoError(s.t, err)
 		sums, count := map[string][2]int{}, map[string]int{}
-		for _, l := range strings.Split(out, "\n") {
+		for l := range strings.SplitSeq(out, "\n") {
 			var program string
 			var pss, user, system int
 			if n, _ := fmt.Sscan(l, &program, &pss, &user, &system); n == 4 {

@@ -102,7 +102,7 @@ func (k *kube) mounts(ctx context.Context, uids []string) map[string]string {
 		if err != nil {
 			found[node] = err.Error()
 		}
-		for _, line := range strings.Split(out, "\n") {
+		for line := range strings.SplitSeq(out, "\n") {
 			for _, uid := range uids {
 				if strings.Contains(line, uid) {
 					found[node] += line + "\n"
@@ -131,7 +131,7 @@ for d in $(grep -l %[1]s /proc/[0-9]*/cgroup 2>/dev/null); do
 done | sort -k 2n,2 -k 1n,1`, id))
 	require.NoError(s.t, err)
 	var all []string
-	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(out), "\n") {
 		if strings.Contains(line, " ") {
 			all = append(all, line)
 		}

@@ -143,7 +143,7 @@ selector: {matchLabels: {app: web}}, template: ` + claimTemplate("web", usesClai
 		return node
 	}
 	node := together("")
-	for _, pod := range strings.Fields(s.kubectl("get", "pods", "-o", "name")) {
+	for pod := range strings.FieldsSeq(s.kubectl("get", "pods", "-o", "name")) {
 		s.inPod(pod, `sqlite3 /data/db "pragma journal_mode=wal; create table if not exists t (pod); insert into t values ('$HOSTNAME')"`)
 	}
 	s.inSync(s.bound("shared"), 3)

@@ -233,7 +233,7 @@ func (s *site) load(p *corev1.Pod, rate int) (stop func() commitLog) {
 // blockSums returns the checksums of the blocks in the database's files.
 func (s *site) blockSums() map[string]bool {
 	sums := map[string]bool{}
-	for _, sum := range strings.Fields(s.inPod("db-0", "tools sums /data/pg /wal/pg")) {
+	for sum := range strings.FieldsSeq(s.inPod("db-0", "tools sums /data/pg /wal/pg")) {
 		sums[sum] = true
 	}
 	return sums

@@ -86,7 +86,7 @@ volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters:
 	names, err := list.Output()
 	require.NoError(t, err)
 	var images []image.Image
-	for _, name := range strings.Fields(string(names)) {
+	for name := range strings.FieldsSeq(string(names)) {
 		switch repository, _, _ := strings.Cut(path.Base(name), ":"); repository {
 		case "agnhost":
 			images = append(images, localImage(name, "/agnhost", files...))

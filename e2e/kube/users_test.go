@@ -275,7 +275,7 @@ func TestWebhookReplaced(t *testing.T) {
 	}
 	before := servers()
 	admitted, stop := s.admitContinuously()
-	for _, node := range strings.Fields(s.kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}")) {
+	for node := range strings.FieldsSeq(s.kubectl("get", "nodes", "-o", "jsonpath={.items[*].metadata.name}")) {
 		s.drain(node, label)
 		system.kubectl("rollout", "status", "deployment/remora-webhook", "--timeout=240s")
 		s.uncordon(node)

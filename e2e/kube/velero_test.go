@@ -63,7 +63,7 @@ func (v *veleroServer) uninstall() {
 	}
 	_, _ = v.k.run(ctx, "", "-n", v.name, "delete", "daemonset", "--all") // it may not exist
 	all, _ := v.k.run(ctx, "", "-n", v.name, "get", "restores.velero.io,datauploads,datadownloads,podvolumebackups,podvolumerestores", "-o=name")
-	for _, object := range strings.Fields(all) {
+	for object := range strings.FieldsSeq(all) {
 		_, _ = v.k.run(ctx, "", "-n", v.name, "patch", object, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
 	}
 	_, errNamespace := v.k.run(ctx, "", "delete", "namespace", v.name, "--timeout=3m")

@@ -69,7 +69,7 @@ func (l *lab) runBlock(t *testing.T, programs *supervisor.Programs, fs string, c
 	out, err := exec.Command("sh", "-ec", mailScript, dev.Mount("p"), d.logFile()).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	var acknowledged []int64
-	for _, word := range bytes.Fields(out) {
+	for word := range bytes.FieldsSeq(out) {
 		acknowledged = append(acknowledged, scan(t, word))
 	}
 	dev.Stop(t)

@@ -93,8 +93,7 @@ func inNamespace() (code int, err error) {
 	cmd.Env = append(os.Environ(), roleEnv+"=tests", baseEnv+"="+base)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	err = cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		if !exit.Exited() {
 			return 1, fmt.Errorf("the tests: %w", err)
 		}

@@ -120,7 +120,7 @@ func renderTables(page string, all map[string]metric) (string, error) {
 	text := table.ReplaceAllStringFunc(page, func(old string) string {
 		prefixes := table.FindStringSubmatch(old)[1]
 		rows := []string{"<!-- metrics: " + prefixes + " -->", "| metric | type | labels | meaning |", "|---|---|---|---|"}
-		for _, prefix := range strings.Fields(prefixes) {
+		for prefix := range strings.FieldsSeq(prefixes) {
 			for _, name := range slices.Sorted(maps.Keys(left)) {
 				if !strings.HasPrefix(name, prefix) {
 					continue

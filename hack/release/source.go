@@ -65,8 +65,7 @@ func newRelease(root, version string) (release, error) {
 func (r release) git(args ...string) (string, error) {
 	// safe.directory is set because the clone may belong to a different user.
 	out, err := exec.Command("git", append([]string{"-c", "safe.directory=*", "-C", r.root}, args...)...).Output()
-	var failed *exec.ExitError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
 		return "", fmt.Errorf("git %s: %w: %s", args[0], err, strings.TrimSpace(string(failed.Stderr)))
 	}
 	return string(out), err

@@ -34,7 +34,7 @@ func Check(ctx context.Context, fsType string, disk *io.SectionReader) error {
 		return fmt.Errorf("mount a copy-on-write view of the disk (requires root and /dev/fuse): %w", err)
 	}
 	defer unmount()
-	h, err := startHelper(job{Request: Request{Op: opCheck, FSType: fsType}, Target: target})
+	h, err := startHelper(job{Op: opCheck, FSType: fsType, Target: target})
 	if err != nil {
 		return err
 	}
@@ -67,9 +67,9 @@ func (v *view) mount(dir string) (unmount func(), err error) {
 	}
 	root := &fs.Inode{}
 	_, err = fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20,
-			DisableSplice: true}, // replies are in memory, and 1 MiB does not fit in a pipe
-		AttrTimeout: new(time.Hour),
+		Name: "remora-check", DirectMountStrict: true, MaxWrite: 1 << 20,
+		DisableSplice: true, // replies are in memory, and 1 MiB does not fit in a pipe
+		AttrTimeout:   new(time.Hour),
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(meta.DiskName, root.NewPersistentInode(ctx, v, fs.StableAttr{}), false)
 		},

@@ -10,7 +10,7 @@ import (
 // WriteBack makes the kernel write back the dirty pages of the file system at target, which may be
 // of any type. A helper process waits for that, so that the caller can always exit.
 func WriteBack(ctx context.Context, target string) error {
-	h, err := startHelper(job{Request: Request{Op: opWriteBack}, Target: target})
+	h, err := startHelper(job{Op: opWriteBack, Target: target})
 	if err != nil {
 		return err
 	}

@@ -34,8 +34,8 @@ type clusterView struct {
 // newClusterView describes live nodes, and the health of the subjects' replicas on them. A node
 // that is not listed counts as deleted.
 func newClusterView(nodes []string, hosted map[string]status.Hosted, subjects ...v1alpha1.Volume) *clusterView {
-	c := &clusterView{State: rules.State{Now: time.Now(), Nodes: map[string]rules.Node{},
-		Bound: map[string]*v1alpha1.VolumeObject{}}}
+	c := &clusterView{Now: time.Now(), Nodes: map[string]rules.Node{},
+		Bound: map[string]*v1alpha1.VolumeObject{}}
 	for _, name := range nodes {
 		c.Nodes[name] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Keeper: true, Free: math.MaxInt64,
 			Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}}
@@ -52,8 +52,8 @@ func newClusterView(nodes []string, hosted map[string]status.Hosted, subjects ..
 }
 
 func (c *clusterView) addVolume(v v1alpha1.Volume) *v1alpha1.VolumeObject {
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: v.Namespace, Name: v.Name, UID: types.UID(v.UID),
-		Labels: map[string]string{v1alpha1.LabelSlot: cmp.Or(v.OwnerPod, v.Name)}}}
+	o := &v1alpha1.VolumeObject{Namespace: v.Namespace, Name: v.Name, UID: types.UID(v.UID),
+		Labels: map[string]string{v1alpha1.LabelSlot: cmp.Or(v.OwnerPod, v.Name)}}
 	o.Set(v.Clone())
 	o.Spec.Replicas, o.Spec.Witness = v.DesiredReplicas(), v.Witness != ""
 	if c.Volumes = append(c.Volumes, o); v.Shared {
@@ -78,15 +78,15 @@ func (s *supervisor) view(ctx context.Context, hosted map[string]status.Hosted, 
 
 // addPod describes a running pod. Dev mode recreates every pod, as a StatefulSet does.
 func (c *clusterView) addPod(p *podSpec) *corev1.Pod {
-	pod := &corev1.Pod{Spec: corev1.PodSpec{NodeName: p.node}, ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name,
-		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}
+	pod := &corev1.Pod{Spec: corev1.PodSpec{NodeName: p.node}, Namespace: p.namespace, Name: p.name,
+		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}
 	var names []string
 	for _, v := range p.spec.Volumes {
 		if v.SharedVolume == "" {
 			names = append(names, v.Name)
 		} else {
-			pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: v.Name, VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.SharedVolume}}})
+			pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: v.Name,
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.SharedVolume}})
 			pod.Spec.Containers = append(pod.Spec.Containers, corev1.Container{VolumeMounts: []corev1.VolumeMount{{Name: v.Name}}})
 		}
 		for _, o := range c.subjects {
@@ -165,5 +165,5 @@ func (c *clusterView) failover(p *podSpec) rules.Action {
 			return a
 		}
 	}
-	return rules.Action{Event: rules.Event{Reason: "FailoverSuspended", Message: "more than a third of the nodes appear lost"}}
+	return rules.Action{Reason: "FailoverSuspended", Message: "more than a third of the nodes appear lost"}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestASharedVolumeKeepsItsNameWithoutASidecar(t *testing.T) {
-	p := &pod{s: &supervisor{layout: layout(t.TempDir())}, podSpec: podSpec{namespace: "default", name: "web-0", title: "web-0"}}
+	p := &pod{s: &supervisor{layout: layout(t.TempDir())}, namespace: "default", name: "web-0", title: "web-0"}
 	p.spec.Volumes = []spec.Volume{{Name: "data", SharedVolume: "media"}}
 	r := p.report(t.Context())
 	require.Equal(t, "media", tenant(&r)+r.Volumes[0].Volume)

@@ -27,7 +27,7 @@ func WriterIn(dir, namespace string, id pack.Volume) catalogue.Writer {
 	all, _ := authority.Files{Dir: layout(dir).volumes(namespace)}.List(context.Background()) // the directory may not exist
 	for _, o := range all {
 		if o.UID == string(id) {
-			return catalogue.Writer{SiteID: pack.SiteID{Token: o.Group}}
+			return catalogue.Writer{Token: o.Group}
 		}
 	}
 	return catalogue.Writer{AnySite: true}
@@ -56,7 +56,7 @@ func Promote(ctx context.Context, dir, title string, source *catalogue.Client, k
 	}
 	p.Replaces, target.promoted = cmp.Or(c.Site, &pack.Site{}).Token, &promoted{key: key}
 	abs, _ := filepath.Abs(dir) // it only lets the same directory repeat a promotion at once
-	source.Writer = catalogue.Writer{SiteID: pack.SiteID{Token: volume.NewID(), Cluster: fmt.Sprintf("%.8x", sha256.Sum256([]byte(abs)))}}
+	source.Writer = catalogue.Writer{Token: volume.NewID(), Cluster: fmt.Sprintf("%.8x", sha256.Sum256([]byte(abs)))}
 	for wait := time.Duration(0); target.promoted.Site == nil; {
 		if !backoff.Sleep(ctx, wait) {
 			return nil, ctx.Err()

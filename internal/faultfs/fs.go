@@ -91,7 +91,7 @@ func clean(name string) string { return strings.Trim(path.Clean("/"+name), "/") 
 // find returns the node at a path, or nil. f.mu must be held.
 func (f *FS) find(name string) *node {
 	n := f.root
-	for _, part := range strings.Split(clean(name), "/") {
+	for part := range strings.SplitSeq(clean(name), "/") {
 		if part == "" {
 			continue
 		}
@@ -227,7 +227,7 @@ func (f *FS) OpenDir(name string) (vfs.File, error) { return asFile(f.openExisti
 func (f *FS) MkdirAll(name string, _ os.FileMode) error {
 	return f.do(Op{Kind: Mkdir, Path: name, Grows: true}, func(*Op) error {
 		n := f.root
-		for _, part := range strings.Split(clean(name), "/") {
+		for part := range strings.SplitSeq(clean(name), "/") {
 			if part == "" {
 				continue
 			}

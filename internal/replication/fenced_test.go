@@ -25,6 +25,6 @@ func TestIdleOwnerIsFenced(t *testing.T) {
 	next.own(false)
 	next.file("b", 300_000)
 	c.agree()
-	require.ErrorIs(t, old.group.Append(&record.Record{Header: record.Header{Kind: record.Change, Name: name}}, telemetry.SpanRef{}), recordlog.ErrFenced)
+	require.ErrorIs(t, old.group.Append(&record.Record{Kind: record.Change, Name: name}, telemetry.SpanRef{}), recordlog.ErrFenced)
 	require.ErrorIs(t, old.group.Admit(), recordlog.ErrFenced)
 }

@@ -390,7 +390,7 @@ func (n *node) own(format bool) {
 	_, _ = rand.Read(salt[8:])
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	require.NoError(t, n.group.BeginEpoch(ctx, &record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+	require.NoError(t, n.group.BeginEpoch(ctx, &record.Record{Kind: record.Owner, Name: name,
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}))
 	n.fs1, err = cachefs.Open(ctx, cachefs.Config{Log: n.group, State: n.group.Store(), Source: n.group, Keys: n.keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
 		Session: uint64(n.trio.epoch), NewSession: true, Size: 1 << 30, Free: n.group.Free, Now: time.Now, Logger: slog.New(slog.DiscardHandler)}, format)

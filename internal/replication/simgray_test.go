@@ -223,7 +223,7 @@ func (l *simLife) reportDecided() {
 			}
 			var r *record.Record
 			if _, name, err := consensus.DecodeName(e.Data); err == nil && e.Type == pb.EntryNormal {
-				r = &record.Record{Header: record.Header{Name: name}}
+				r = &record.Record{Name: name}
 			}
 			l.part.oracle.commit(record.Index(e.Index), e.Term, r, l.n.id)
 			l.s.work["entries acknowledged ahead of the local disk"]++

@@ -242,9 +242,9 @@ func (o *simOracle) writers(b simBlock) (names string) {
 }
 
 func at(versions []simVersion, index record.Index) simVersion {
-	for i := len(versions) - 1; i >= 0; i-- {
-		if versions[i].from <= index {
-			return versions[i]
+	for _, version := range slices.Backward(versions) {
+		if version.from <= index {
+			return version
 		}
 	}
 	return simVersion{}

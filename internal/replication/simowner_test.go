@@ -95,7 +95,7 @@ func (o *simOwner) open() error {
 	if err != nil {
 		return err
 	}
-	r := &record.Record{Header: record.Header{Kind: record.Owner, Name: o.name}, Muts: []record.Mutation{{Key: meta.SaltKey(uint32(o.name.Incarnation)), Value: o.salt}}}
+	r := &record.Record{Kind: record.Owner, Name: o.name, Muts: []record.Mutation{{Key: meta.SaltKey(uint32(o.name.Incarnation)), Value: o.salt}}}
 	o.recordInOracle(r, nil)
 	if err := g.BeginEpoch(ctx, r); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (c *simChange) make(fill func(*simChange)) *record.Record {
 	if c.counters != c.o.counters {
 		c.set(meta.CountersKey(), c.counters.Append(nil))
 	}
-	return &record.Record{Header: record.Header{Kind: record.Change, Name: c.name, Session: uint64(c.name.Epoch), Unique: uint64(c.name.Seq)}, Muts: c.muts, Ops: c.ops,
+	return &record.Record{Kind: record.Change, Name: c.name, Session: uint64(c.name.Epoch), Unique: uint64(c.name.Seq), Muts: c.muts, Ops: c.ops,
 		Answered: []uint64{uint64(c.name.Seq) - 1}}
 }
 

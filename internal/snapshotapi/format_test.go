@@ -24,7 +24,7 @@ var requests = map[string]snapshotapi.Request{
 
 func samples() golden.Samples {
 	at := time.Unix(1e9, 0).UTC()
-	full := snapshot.Status{Snapshot: pack.Snapshot{Phase: snapshot.Waiting, Name: "n", Time: at}, Error: "the bucket has no room"}
+	full := snapshot.Status{Phase: snapshot.Waiting, Name: "n", Time: at, Error: "the bucket has no room"}
 	full.ErrorCode = snapshotapi.CodeBucketFull
 	unknown := snapshotapi.Result{Error: "no such snapshot"}
 	unknown.ErrorCode = snapshotapi.CodeNotFound

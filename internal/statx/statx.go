@@ -19,12 +19,11 @@ func Serve[T ~timestamp](in *fuse.StatxIn, out *fuse.StatxOut, getAttr func(*fus
 	var a fuse.AttrOut
 	born, status := getAttr(&fuse.GetAttrIn{InHeader: in.InHeader, Flags_: in.GetattrFlags, Fh_: in.Fh}, &a)
 	birth := timestamp(born)
-	*out = fuse.StatxOut{AttrValid: a.AttrValid, AttrValidNsec: a.AttrValidNsec, Statx: fuse.Statx{
+	*out = fuse.StatxOut{AttrValid: a.AttrValid, AttrValidNsec: a.AttrValidNsec,
 		Mask: unix.STATX_BASIC_STATS, Blksize: a.Blksize, Nlink: a.Nlink, Uid: a.Uid, Gid: a.Gid, Mode: uint16(a.Mode),
 		Ino: a.Ino, Size: a.Size, Blocks: a.Blocks, RdevMajor: unix.Major(uint64(a.Rdev)), RdevMinor: unix.Minor(uint64(a.Rdev)),
 		Atime: fuse.SxTime{Sec: a.Atime, Nsec: a.Atimensec}, Mtime: fuse.SxTime{Sec: a.Mtime, Nsec: a.Mtimensec},
-		Ctime: fuse.SxTime{Sec: a.Ctime, Nsec: a.Ctimensec}, Btime: fuse.SxTime{Sec: uint64(birth.Sec), Nsec: birth.Nsec},
-	}}
+		Ctime: fuse.SxTime{Sec: a.Ctime, Nsec: a.Ctimensec}, Btime: fuse.SxTime{Sec: uint64(birth.Sec), Nsec: birth.Nsec}}
 	if birth != (timestamp{}) {
 		out.Mask |= unix.STATX_BTIME
 	}

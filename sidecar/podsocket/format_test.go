@@ -17,7 +17,6 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/golden"
 	"github.com/remora-storage/remora/internal/identity"
-	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/volume"
@@ -33,7 +32,7 @@ var (
 		Claims: []Claim{{Name: "data", Flag: "name=data,size=1073741824", Bucket: spec.BucketUse{Class: "backed"}, Guest: true}}}
 	view = View{Version: "v2", Volumes: []Assigned{{Volume: object, Disk: "disk-0", Share: 1 << 20, CloneOf: "source"}},
 		Keepers: map[string]string{"n2": "10.0.0.2:9442"}, Certificate: "PEM", Roots: "PEM", Left: []string{"u0/00000000000000a0"},
-		Requests: []Request{{ID: "r1", Route: snapshotapi.Route{Method: "GET", Path: "/snapshots/status"}}}}
+		Requests: []Request{{ID: "r1", Method: "GET", Path: "/snapshots/status"}}}
 	access   = identity.Access{Address: "10.0.0.1:9442", Certificate: "PEM", Roots: "PEM"}
 	settings = Bucket{URL: "s3://b", Secret: "remora-system/s3", Variables: map[string]string{"AWS_REGION": "r"}}
 	key      = []byte("key")
@@ -116,7 +115,7 @@ func exchanges(ctx context.Context) map[string]exchange {
 	report := health.Process{Silent: map[string]time.Duration{"n2": time.Second}}
 	source := Source{ID: "u0", KeyID: "k0", Wrapped: [][]byte{key}}
 	outcome := Outcome{Failed: true, Message: "no snapshot"}
-	reply := Response{ID: "r1", Reply: snapshotapi.Reply{Code: 200, Body: []byte("{}")}}
+	reply := Response{ID: "r1", Code: 200, Body: []byte("{}")}
 	get := func(name string, result any) exchange {
 		return exchange{func(c Client) (any, error) { return c.Get(ctx, name) }, []any{"Get", name}, result}
 	}

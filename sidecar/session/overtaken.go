@@ -80,7 +80,7 @@ func (o *overtakingReads) beginWrite(write *access) (end func() (stale []pages))
 }
 
 func (r remoteWorker) access(node, off uint64, n int) *access {
-	return &access{pages: pages{node: node, from: off, to: off + uint64(n)}, unique: r.w.caller.Unique}
+	return &access{node: node, from: off, to: off + uint64(n), unique: r.w.caller.Unique}
 }
 
 // protectWrite implements both rules for the current request, until end is called.

@@ -81,7 +81,7 @@ func (w *worker) pipeline(in *fuse.WriteIn, ino meta.Ino, data []byte) (started 
 	if !s.space.ample() || s.lostWrite() != nil {
 		return false, nil
 	}
-	q := &remote.Request{Data: data, Args: remote.Args{Ino: ino, Offset: in.Offset, Flags: remote.WriteReportSpace}}
+	q := &remote.Request{Data: data, Ino: ino, Offset: in.Offset, Flags: remote.WriteReportSpace}
 	if in.WriteFlags&writeKillSuidgid != 0 {
 		q.Flags |= remote.WriteKillSetID
 	}

@@ -27,7 +27,7 @@ func fillAttr(a *cachefs.Attr, out *fuse.Attr) {
 		Ino: uint64(a.Ino), Size: a.Size, Blocks: a.Blocks * 8, Mode: a.Mode, Nlink: a.Nlink, Rdev: a.Rdev, Blksize: 4096,
 		Atime: uint64(a.Atime.Sec), Mtime: uint64(a.Mtime.Sec), Ctime: uint64(a.Ctime.Sec),
 		Atimensec: a.Atime.Nsec, Mtimensec: a.Mtime.Nsec, Ctimensec: a.Ctime.Nsec,
-		Owner: fuse.Owner{Uid: a.UID, Gid: a.GID},
+		Uid: a.UID, Gid: a.GID,
 	}
 	switch {
 	case a.Flags&meta.FlagInline != 0:

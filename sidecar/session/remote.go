@@ -124,7 +124,7 @@ func (s *Session) needsOwner(in []byte) bool {
 // hasCached reports whether a LOOKUP, GETATTR, OPEN or GETXATTR of a shared mount can be served at once.
 func (s *Session) hasCached(ino meta.Ino, in []byte) bool {
 	const getxattrIn = 8
-	q, body := remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}}, in[inHeaderSize:]
+	q, body := remote.Request{Op: remote.OpGetAttr, Ino: ino}, in[inHeaderSize:]
 	if opcode(in) == opLookup {
 		q.Op, q.Name = remote.OpLookup, unix.ByteSliceToString(body)
 	} else if opcode(in) == opGetxattr && len(body) > getxattrIn {

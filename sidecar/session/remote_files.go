@@ -136,7 +136,7 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 // removeCapabilities does for a write that bypasses the page cache what the kernel does before any other.
 func (r remoteWorker) removeCapabilities(ino meta.Ino) error {
 	if !r.inodes.tracks(ino) { // an earlier sidecar has opened the file, and no write returns attributes
-		reply, err := r.ask(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+		reply, err := r.ask(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 		if err = cmp.Or(err, reply.Err()); err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (r remoteWorker) removeCapabilities(ino meta.Ino) error {
 		return nil
 	}
 	// A request without an ID is always executed.
-	reply, err := r.w.s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpRemoveXattr, Ino: ino}, Name: xattrCapability})
+	reply, err := r.w.s.remote.client.Do(&remote.Request{Op: remote.OpRemoveXattr, Ino: ino, Name: xattrCapability})
 	if err = cmp.Or(err, reply.Err()); err != nil && !errors.Is(err, syscall.ENODATA) {
 		return err
 	}

@@ -54,7 +54,7 @@ func (r remoteWorker) entry(q *remote.Request, opened *opening, out *fuse.EntryO
 }
 
 func inDirectory(op remote.Op, h *fuse.InHeader, name string) *remote.Request {
-	return &remote.Request{Args: remote.Args{Op: op, Ino: meta.Ino(h.NodeId)}, Name: name}
+	return &remote.Request{Op: op, Ino: meta.Ino(h.NodeId), Name: name}
 }
 
 func (r remoteWorker) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
@@ -115,7 +115,7 @@ func (r remoteWorker) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.Cr
 }
 
 func (r remoteWorker) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
-	return r.entry(&remote.Request{Args: remote.Args{Op: remote.OpLink, Ino: meta.Ino(in.Oldnodeid), ToIno: meta.Ino(in.NodeId)},
+	return r.entry(&remote.Request{Op: remote.OpLink, Ino: meta.Ino(in.Oldnodeid), ToIno: meta.Ino(in.NodeId),
 		Name: name}, nil, out)
 }
 

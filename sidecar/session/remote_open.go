@@ -42,7 +42,7 @@ type opening struct {
 func wantsMaps(flags uint32) bool { return flags&syscall.O_ACCMODE == syscall.O_RDWR }
 
 func useRequest(ino meta.Ino, u cachefs.Use, handle uint64) *remote.Request {
-	return &remote.Request{Args: remote.Args{Op: remote.OpSetLock, Ino: ino, Lock: u.Lock(handle)}}
+	return &remote.Request{Op: remote.OpSetLock, Ino: ino, Lock: u.Lock(handle)}
 }
 
 // endUse tells the owner that a use has ended, through all handles if handle is 0.
@@ -116,7 +116,7 @@ func (r remoteWorker) askToOpen(ino meta.Ino, flags uint32) (_ *cachefs.Attr, ma
 			return reply.Attr(), err == nil, err
 		}
 	}
-	reply, err := r.ask(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+	reply, err := r.ask(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 	return reply.Attr(), false, cmp.Or(err, reply.Err())
 }
 

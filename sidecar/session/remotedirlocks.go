@@ -273,7 +273,7 @@ func (d *directoryLocks) end(ino meta.Ino) {
 	}
 	d.setLocked(ino, false)
 	if delete(d.held, ino); use != 0 { // an error means that the client has ended
-		_, _ = d.s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpRelease, Ino: ino, Lock: use.Lock(dirHandle)}})
+		_, _ = d.s.remote.client.Do(&remote.Request{Op: remote.OpRelease, Ino: ino, Lock: use.Lock(dirHandle)})
 		return
 	}
 	for _, use := range d.held {
@@ -325,7 +325,7 @@ func (d *directoryLocks) inherit(ctx context.Context) {
 	}
 	var dirs []meta.Ino
 	for _, ino := range client.LockedFiles() {
-		reply, err := client.Do(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+		reply, err := client.Do(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 		if err == nil && reply.Inode.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 			dirs = append(dirs, ino)
 		}

@@ -88,10 +88,10 @@ func (s *Session) raiseSize(ino meta.Ino) (serving bool) {
 	} else if m.pages.isStored(ino) {
 		return true
 	}
-	reply, err := m.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+	reply, err := m.client.Do(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 	size := reply.Inode.Size
 	if err == nil && size > 0 {
-		reply, err = m.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpRead, Ino: ino, Offset: size - 1, Length: 1}})
+		reply, err = m.client.Do(&remote.Request{Op: remote.OpRead, Ino: ino, Offset: size - 1, Length: 1})
 	}
 	if serving = err == nil; len(reply.Data) == 1 {
 		_, serving = s.notifyAndWait(storeByte(uint64(ino), size-1, reply.Data[0]), noLimit)

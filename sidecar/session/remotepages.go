@@ -178,7 +178,7 @@ func (p *remotePages) check(all bool) (changed map[meta.Ino]meta.Time, granted b
 	m := p.s.remote
 	changed, granted = map[meta.Ino]meta.Time{}, true
 	for ino, checked := range m.inodes.checkedFiles(all) {
-		reply, err := m.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+		reply, err := m.client.Do(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 		if err != nil {
 			return nil, false, err
 		} else if reply.Errno != 0 {
@@ -220,8 +220,8 @@ func (p *remotePages) catchUp() (done bool, _ error) {
 		return false, err
 	}
 	if len(changed) > 0 {
-		q := &remote.Request{Args: remote.Args{Op: remote.OpTestLock, Ino: meta.Root, Flags: remote.ListChanges,
-			Offset: p.position.Load(), Lock: cachefs.Lock{Type: cachefs.Unlock}}}
+		q := &remote.Request{Op: remote.OpTestLock, Ino: meta.Root, Flags: remote.ListChanges,
+			Offset: p.position.Load(), Lock: cachefs.Lock{Type: cachefs.Unlock}}
 		reply, err := m.client.Do(q)
 		if err != nil {
 			return false, err

@@ -31,8 +31,8 @@ type savedHeader struct {
 }
 
 func (w *savedWrite) request(data []byte) *remote.Request {
-	return &remote.Request{Data: data, Args: remote.Args{Op: remote.OpWrite, Unique: w.Unique, UID: w.UID, GID: w.GID,
-		Ino: w.Ino, Offset: w.Offset, Flags: w.Flags}}
+	return &remote.Request{Data: data, Op: remote.OpWrite, Unique: w.Unique, UID: w.UID, GID: w.GID,
+		Ino: w.Ino, Offset: w.Offset, Flags: w.Flags}
 }
 
 // save stores a write in a free slot. The header is written last, because it marks the slot as used.

@@ -79,7 +79,7 @@ func (s *Session) isDeleted(ino meta.Ino) bool {
 	} else if s.remote == nil {
 		return false
 	}
-	reply, err := s.remote.client.Do(&remote.Request{Args: remote.Args{Op: remote.OpGetAttr, Ino: ino}})
+	reply, err := s.remote.client.Do(&remote.Request{Op: remote.OpGetAttr, Ino: ino})
 	return err == nil && (errors.Is(reply.Err(), syscall.ESTALE) || reply.Errno == 0 && reply.Inode.Nlink == 0)
 }
 

@@ -331,8 +331,7 @@ func (w *worker) status(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
 	}
-	var e syscall.Errno
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[syscall.Errno](err); ok {
 		if e == syscall.EIO {
 			w.err = err
 		}

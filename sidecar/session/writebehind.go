@@ -221,8 +221,8 @@ func (r remoteWorker) writeBehind(q *remote.Request, handle uint64, from *stream
 // writeBehind.starting must be held.
 func (w *worker) writeBehind(q *remote.Request, handle uint64, replied func(*remote.Reply)) error {
 	s := w.s
-	saved := savedWrite{savedHeader: savedHeader{Size: uint32(len(q.Data)), Tag: savedTag, Unique: w.caller.Unique, Ino: q.Ino,
-		Handle: handle, Offset: q.Offset, UID: w.caller.UID, GID: w.caller.GID, Flags: q.Flags}}
+	saved := savedWrite{Size: uint32(len(q.Data)), Tag: savedTag, Unique: w.caller.Unique, Ino: q.Ino,
+		Handle: handle, Offset: q.Offset, UID: w.caller.UID, GID: w.caller.GID, Flags: q.Flags}
 	if err := s.requests.save(&saved, q.Data); err != nil {
 		return err
 	}

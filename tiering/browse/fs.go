@@ -129,7 +129,7 @@ func (f file) attr(a *cachefs.Attr) fuse.Attr {
 		Ino: numberOfNode(f.base | uint64(a.Ino)), Size: a.Size, Blocks: a.Blocks * 8, Mode: a.Mode, Nlink: a.Nlink, Rdev: a.Rdev,
 		Atime: uint64(a.Atime.Sec), Mtime: uint64(a.Mtime.Sec), Ctime: uint64(a.Ctime.Sec),
 		Atimensec: a.Atime.Nsec, Mtimensec: a.Mtime.Nsec, Ctimensec: a.Ctime.Nsec,
-		Owner: fuse.Owner{Uid: a.UID, Gid: a.GID}, Blksize: record.ChunkSize,
+		Uid: a.UID, Gid: a.GID, Blksize: record.ChunkSize,
 	}
 	if a.Flags&meta.FlagInline != 0 {
 		out.Blocks = max(out.Blocks, (a.Size+511)/512)

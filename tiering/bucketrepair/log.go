@@ -88,7 +88,7 @@ func (r *repair) attach(ctx context.Context, c *pack.Catalogue, manifests []*pac
 			base.Log.End, base.Log.Stored = first+1, first+1
 		}
 		base = s
-		base.Log = pack.Log{Segments: pack.Segments{Epoch: run.Epoch, First: first, End: run.End}, Stored: run.End,
+		base.Log = pack.Log{Epoch: run.Epoch, First: first, End: run.End, Stored: run.End,
 			Since: summary.Until}
 	}
 	return owner, base, nil

@@ -143,7 +143,7 @@ func (r *repair) addPacks(c *pack.Catalogue, lastHolder map[pack.ID]pack.Number)
 func rangesOf(ids []pack.ID, lastHolder map[pack.ID]pack.Number, shift int) (ranges []pack.Held) {
 	for len(ids) > 0 {
 		first := ids[0]
-		h := pack.Held{Range: pack.Range{Upload: first.Upload, First: first.N, End: first.N}}
+		h := pack.Held{Upload: first.Upload, First: first.N, End: first.N}
 		for ; len(ids) > 0 && ids[0] == (pack.ID{Upload: h.Upload, N: h.End}) && h.End>>shift == h.First>>shift; ids = ids[1:] {
 			h.End, h.Until = h.End+1, max(h.Until, lastHolder[ids[0]])
 		}

@@ -17,6 +17,6 @@ func TestScatteredPacksFitInARebuiltCatalog(t *testing.T) {
 		}
 	}
 	r.addPacks(c, lastHolder)
-	require.Equal(t, []pack.Held{{Range: pack.Range{Upload: 1, End: pack.MaxRanges + 100}, Until: 2}}, c.Packs)
+	require.Equal(t, []pack.Held{{Upload: 1, End: pack.MaxRanges + 100, Until: 2}}, c.Packs)
 	require.Len(t, c.Garbage, 1)
 }

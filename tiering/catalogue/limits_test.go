@@ -96,7 +96,7 @@ func TestEditsOfLargeCatalogsAreNotQuadratic(t *testing.T) {
 		number := pack.Number(2*i + 2)
 		c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: number, Phase: pack.Stored, Automatic: i%2 == 0,
 			Log: pack.Log{Segments: pack.Segments{Epoch: 1, First: 2 * i, End: 2*i + 1}, Stored: 2*i + 1}})
-		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: number, End: 1}, Until: number})
+		c.Packs = append(c.Packs, pack.Held{Upload: number, End: 1, Until: number})
 		c.Garbage = append(c.Garbage, pack.Garbage{Manifest: number - 1, Segments: pack.Segments{Epoch: 1, First: 2*i + 1, End: 2*i + 2}})
 	}
 	cl, _ := clientWith(t, c)

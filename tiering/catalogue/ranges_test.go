@@ -17,7 +17,7 @@ func TestScatteredDeadPacksFitInTheCatalog(t *testing.T) {
 	longtest.Skip(t)
 	const packs = 1 << 20
 	cl, _ := clientWith(t, &pack.Catalogue{Numbers: 1, Snapshots: []pack.Snapshot{{Number: 1, Phase: pack.Stored}},
-		Packs: []pack.Held{{Range: pack.Range{Upload: 1, End: packs}, Until: 1}}})
+		Packs: []pack.Held{{Upload: 1, End: packs, Until: 1}}})
 	_, err := cl.Begin(t.Context(), anyOwner)
 	require.NoError(t, err)
 	m := &pack.Manifest{Number: 2}
@@ -44,7 +44,7 @@ func TestAFullCatalogAdmitsOnlyItsRemedy(t *testing.T) {
 	const n = 290_000
 	c := &pack.Catalogue{Numbers: n, Snapshots: []pack.Snapshot{{Number: n, Phase: pack.Stored}}}
 	for i := range pack.Number(n) {
-		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: i + 1, End: 1}, Until: n})
+		c.Packs = append(c.Packs, pack.Held{Upload: i + 1, End: 1, Until: n})
 	}
 	cl, _ := clientWith(t, c)
 	_, err := cl.Begin(t.Context(), anyOwner)

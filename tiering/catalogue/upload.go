@@ -87,7 +87,7 @@ func (cl *Client) Begin(ctx context.Context, r Request) (b Begun, err error) {
 		c.Volume, c.Owner, c.Numbers = r.Name, r.Owner, b.Number
 		c.Snapshots = append(c.Snapshots, pack.Snapshot{Number: b.Number, Phase: pack.Uploading,
 			Time: cmp.Or(r.Time, cl.now()).UTC(), Automatic: r.Automatic, Name: r.SnapshotName, Schedule: r.Schedule})
-		c.Packs = append(c.Packs, pack.Held{Range: pack.Range{Upload: b.Number, End: r.Names}, Until: b.Number})
+		c.Packs = append(c.Packs, pack.Held{Upload: b.Number, End: r.Names, Until: b.Number})
 		return nil
 	})
 	return b, err

@@ -50,7 +50,7 @@ type frozenSim struct {
 func newFrozenSim(w *world, count *frozenTally) *frozenSim {
 	v := w.newVolume("source", w.rng.IntN(4) > 0)
 	v.packs = 8 << w.rng.IntN(4)
-	s := &frozenSim{sim: sim{volume: v.start(), volumes: []*volume{v}}, moments: map[string]files{}, count: count}
+	s := &frozenSim{volume: v.start(), volumes: []*volume{v}, moments: map[string]files{}, count: count}
 	for range 4 {
 		v.create(block + w.rng.IntN(8*block))
 	}

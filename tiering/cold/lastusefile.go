@@ -97,7 +97,7 @@ func decodeSavedUse(b []byte) (s savedUse, _ error) {
 func (t *Tier) loadLastUse(after time.Duration) {
 	saved, err := t.readLastUse()
 	if err != nil {
-		saved = savedUse{at: time.Now(), history: history{current: blobSet{}}}
+		saved = savedUse{at: time.Now(), current: blobSet{}}
 		if !errors.Is(err, fs.ErrNotExist) {
 			t.cfg.Logger.Warn("cannot load last-use times; evictAfter counts from now", "err", err)
 		}

@@ -144,8 +144,8 @@ func (v *volume) own(format bool) {
 	name, salt := record.Name{Epoch: v.epoch, Incarnation: record.Incarnation(v.epoch)}, v.bytes(8+seal.SaltSize)
 	meta.PutEpoch(salt, v.epoch)
 	require.NoError(v.t, v.group.BeginEpoch(v.t.Context(), &record.Record{
-		Header: record.Header{Kind: record.Owner, Name: name},
-		Muts:   []record.Mutation{{Key: meta.SaltKey(uint32(v.epoch)), Value: salt}}}))
+		Kind: record.Owner, Name: name,
+		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(v.epoch)), Value: salt}}}))
 	v.vol, err = cachefs.Open(v.t.Context(), cachefs.Config{Log: v.group, State: v.group.Store(), Source: v.group,
 		Keys: v.sealing, Epoch: name.Epoch, Incarnation: name.Incarnation, Session: 1, NewSession: true,
 		Size: 1 << 40, Now: time.Now, Logger: quiet}, format)

@@ -73,7 +73,7 @@ func (w *world) source(pod string) *catalogue.Client {
 }
 
 func (w *world) snapshot(name, pods string) *group.Snapshot {
-	s := &group.Snapshot{Group: inventory.Group{Name: name}, Runtime: w, Inventory: w.c,
+	s := &group.Snapshot{Name: name, Runtime: w, Inventory: w.c,
 		Warn: func(err error) { w.warnings = append(w.warnings, err) }}
 	s.Hooks.Before, s.Hooks.After = []v1alpha1.Hook{{Command: []string{"lock"}}}, []v1alpha1.Hook{{Command: []string{"unlock"}}}
 	for pod := range strings.SplitSeq(pods, "") {

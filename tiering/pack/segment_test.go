@@ -21,7 +21,7 @@ func written(t testing.TB, seq record.Seq) (sealed, bare *record.Record) {
 	require.NoError(t, k.Learn(6, owner.Salt))
 	with := func(s record.Seal, data []byte) *record.Record {
 		name := record.Name{Epoch: 5, Incarnation: 6, Seq: seq}
-		return &record.Record{Header: record.Header{Kind: record.Change, Name: name, Time: 77},
+		return &record.Record{Kind: record.Change, Name: name, Time: 77,
 			Muts: []record.Mutation{{Key: []byte("k"), Value: []byte("v")}},
 			Ops:  []record.BlockOp{{Kind: record.WriteBlocks, Blob: 3, Count: 1, Seals: []record.Seal{s}, Data: data}}}
 	}

@@ -74,8 +74,8 @@ func (d *destination) Begin(context.Context) (provision.PendingVolume, error) {
 
 func (d *destination) Place(context.Context, bool) (provision.Target, error) {
 	keys, err := seal.New(make([]byte, seal.KeySize), "tenant")
-	return provision.Target{Place: snapshot.Place{FS: disk.OS, Disks: d.dir, Tenant: "tenant", Volume: "new", UID: "new-uid",
-		Group: 1, Keys: keys, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}}, errors.Join(err, d.call("Place"))
+	return provision.Target{FS: disk.OS, Disks: d.dir, Tenant: "tenant", Volume: "new", UID: "new-uid",
+		Group: 1, Keys: keys, Rand: rand.Reader, Logger: slog.New(slog.DiscardHandler)}, errors.Join(err, d.call("Place"))
 }
 
 func (d *destination) Commit(context.Context, provision.Replica) error {

@@ -219,7 +219,7 @@ func (c *clone) nextOwner() cachefs.Config {
 	meta.PutEpoch(salt, name.Epoch)
 	_, _ = rand.Read(salt[8:])
 	l := &log{store: c.store}
-	require.NoError(c.t, l.Append(&record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+	require.NoError(c.t, l.Append(&record.Record{Kind: record.Owner, Name: name,
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}, telemetry.SpanRef{}))
 	return cachefs.Config{Log: l, State: c.store, Keys: c.cfg.Keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
 		Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: c.cfg.Logger}

@@ -57,7 +57,7 @@ func TestRevertToPointsInTime(t *testing.T) {
 		last, log := live.Position().Acceptance, appliedLog{to: live}
 		name, salt := record.Name{Epoch: last.Epoch + 1, Incarnation: last.Incarnation + 1}, make([]byte, 8+seal.SaltSize)
 		meta.PutEpoch(salt, name.Epoch)
-		require.NoError(t, log.Append(&record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+		require.NoError(t, log.Append(&record.Record{Kind: record.Owner, Name: name,
 			Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}, telemetry.SpanRef{}))
 		return cachefs.Config{Log: log, State: live, Keys: replica.Keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
 			Session: 1, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: quiet}

@@ -128,7 +128,7 @@ func (s *Shipper) adopt(ctx context.Context, c *pack.Catalogue) (snapshot bool, 
 		return false, nil // the snapshot's last record has not been uploaded yet
 	}
 	first, last := d.candidates[i], d.candidates[len(d.candidates)-1]
-	entry.Log = pack.Log{Segments: pack.Segments{Epoch: s.owner.Epoch, First: first.n}, Stored: last.n + 1,
+	entry.Log = pack.Log{Epoch: s.owner.Epoch, First: first.n, Stored: last.n + 1,
 		Since: first.Until}
 	if err := s.cfg.Catalogue.Rebase(ctx, entry.Number, entry.Log); err != nil {
 		return false, err

@@ -81,7 +81,7 @@ func (p *Place) openAsNextOwner(ctx context.Context, to *store.Store) (*cachefs.
 		return nil, fmt.Errorf("generate a salt: %w", err)
 	}
 	log := &directLog{to: to}
-	owner := &record.Record{Header: record.Header{Kind: record.Owner, Name: name, Time: time.Now().UnixNano()},
+	owner := &record.Record{Kind: record.Owner, Name: name, Time: time.Now().UnixNano(),
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}
 	if err := log.Append(owner, telemetry.SpanRef{}); err != nil {
 		return nil, err

@@ -100,7 +100,7 @@ func requireServes(t *testing.T, place snapshot.Place, path string, id diskdir.I
 		salt := make([]byte, 8+seal.SaltSize)
 		meta.PutEpoch(salt, owner.Epoch)
 		_, _ = rand.Read(salt[8:])
-		require.NoError(t, g.BeginEpoch(t.Context(), &record.Record{Header: record.Header{Kind: record.Owner, Name: owner},
+		require.NoError(t, g.BeginEpoch(t.Context(), &record.Record{Kind: record.Owner, Name: owner,
 			Muts: []record.Mutation{{Key: meta.SaltKey(uint32(owner.Incarnation)), Value: salt}}}))
 		fs, err := cachefs.Open(t.Context(), cachefs.Config{Log: g, State: g.Store(), Keys: keys, Epoch: owner.Epoch, Incarnation: owner.Incarnation,
 			Session: uint64(n + 1), NewSession: true, Size: 1 << 30, Now: time.Now, Logger: place.Logger}, false)

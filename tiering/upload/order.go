@@ -23,7 +23,7 @@ func CheckSuccessor(s Source, stored pack.Position) error {
 // cannot decide this, because they come from the clocks of different nodes.
 func checkOrder(stored pack.Position, at store.Checkpoint) error {
 	a := at.Acceptance
-	next := pack.Position{Owner: pack.Owner{Epoch: a.Epoch, Incarnation: a.Incarnation}, Seq: a.Last}
+	next := pack.Position{Epoch: a.Epoch, Incarnation: a.Incarnation, Seq: a.Last}
 	if !stored.After(next) {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 func samples() golden.Samples {
-	owner := Replica{Hosted: report.Hosted{Volume: "data-db-0", ID: "a1", Disk: "disk-0", Role: "Voter", State: report.InSync,
-		Leader: "a1", Term: 2, Applied: 8, Committed: 9, Last: 9, LastTerm: 2},
+	owner := Replica{Volume: "data-db-0", ID: "a1", Disk: "disk-0", Role: "Voter", State: report.InSync,
+		Leader: "a1", Term: 2, Applied: 8, Committed: 9, Last: 9, LastTerm: 2,
 		Behind: 1, Used: 1024, Format: 1, Size: 4096, Independent: true, Recalled: true, Written: 512,
 		Usage:   Usage{Bytes: 4096, UsedBytes: 1024, Inodes: 16, UsedInodes: 2},
 		Log:     &Log{Since: 1e9, Until: 1e9 + 60},

@@ -81,8 +81,8 @@ func NewPersistentVolume(name string, o *v1alpha1.VolumeObject, claim *corev1.Pe
 		attributesClass = nil
 	}
 	return &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{Finalizer},
-			Annotations: map[string]string{annotationProvisionedBy: Driver}},
+		Name: name, Finalizers: []string{Finalizer},
+		Annotations: map[string]string{annotationProvisionedBy: Driver},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:                      Storage(o.Spec.Size),
 			AccessModes:                   claim.Spec.AccessModes,

@@ -65,7 +65,7 @@ func checkAnnotation(key, from string, object *corev1.Namespace, to string) erro
 		return nil
 	}
 	if object != nil {
-		for _, entry := range strings.Fields(strings.ReplaceAll(object.Annotations[key], ",", " ")) {
+		for entry := range strings.FieldsSeq(strings.ReplaceAll(object.Annotations[key], ",", " ")) {
 			if prefix, wildcard := strings.CutSuffix(entry, "*"); entry == to || wildcard && strings.HasPrefix(to, prefix) {
 				return nil
 			}

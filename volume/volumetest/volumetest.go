@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -22,8 +21,8 @@ func Replica(node string) string { return strings.Repeat(node[1:], 16) }
 // Ready returns a Ready volume "data" of a pod in namespace "shop", with a voter in disk-0 of each
 // node. The pod runs on the first node, and its UID equals its name.
 func Ready(pod string, nodes ...string) *v1alpha1.VolumeObject {
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-" + pod,
-		UID: types.UID("uid-" + pod), Labels: map[string]string{v1alpha1.Group + "/volume": "data"}}}
+	o := &v1alpha1.VolumeObject{Namespace: "shop", Name: "data-" + pod,
+		UID: types.UID("uid-" + pod), Labels: map[string]string{v1alpha1.Group + "/volume": "data"}}
 	o.Spec.Replicas, o.Status.NamespaceUID = len(nodes), "shop"
 	v := v1alpha1.Volume{Class: "replicated", Size: 1 << 30, Group: Replica("n9")}
 	volume.Acquire(&v, volume.Owner{Pod: pod, UID: pod, Node: nodes[0]}, "disk-0", nil)

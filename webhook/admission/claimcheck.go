@@ -197,8 +197,7 @@ func (h *workloads) checkShrink(ctx context.Context, req admission.Request, now 
 			return nil, err
 		}
 		for _, o := range in.own(v.Name) {
-			var problem spec.Problem
-			if errors.As(v.CheckShrink(o.Name, o.Spec.Size, cmp.Or(spec.RequestedSize(o), was.Size)), &problem) {
+			if problem, ok := errors.AsType[spec.Problem](v.CheckShrink(o.Name, o.Spec.Size, cmp.Or(spec.RequestedSize(o), was.Size))); ok {
 				problems = append(problems, problem)
 				break
 			}

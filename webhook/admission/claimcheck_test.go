@@ -8,7 +8,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -26,8 +25,8 @@ func replacing(size ...string) map[string]string {
 }
 
 func naming(claim string) []corev1.Volume {
-	return []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}}
+	return []corev1.Volume{{Name: "data",
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
 }
 
 func claimDeployment(ns, name, claim string) *appsv1.Deployment {
@@ -148,8 +147,8 @@ func TestEphemeralVolumeIsRefusedUnlessItRanBefore(t *testing.T) {
 	ns := k.namespace(t)
 	pod := func(name string) *corev1.Pod {
 		p := annotated(ns, name, replacing())
-		p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
-			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: withClaim(ns, "").Spec.VolumeClaimTemplates[0].Spec}}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "data", Ephemeral: &corev1.EphemeralVolumeSource{
+			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: withClaim(ns, "").Spec.VolumeClaimTemplates[0].Spec}}}}
 		return p
 	}
 	const refusal = "spec.volumes[data].ephemeral: must be deleted with its pod"
@@ -163,7 +162,7 @@ func TestEphemeralVolumeIsRefusedUnlessItRanBefore(t *testing.T) {
 	require.NoError(t, k.client.Create(t.Context(), pod("p")))
 	require.Contains(t, k.warned.take(), refusal)
 	scaledUp := pod("old-7")
-	scaledUp.OwnerReferences = owned(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "old", UID: "1"}}, "apps/v1", "StatefulSet")
+	scaledUp.OwnerReferences = owned(&corev1.Pod{Name: "old", UID: "1"}, "apps/v1", "StatefulSet")
 	require.NoError(t, k.client.Create(t.Context(), scaledUp))
 }
 

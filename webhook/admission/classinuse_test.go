@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -56,13 +55,13 @@ func TestAClassThatIsNeededIsKept(t *testing.T) {
 	cold, clone := plain.DeepCopy(), volumetest.Ready("clone", "n1")
 	cold.Status.Cold = v1alpha1.ColdStatus{Class: "backed", Bucket: "s3://first"}
 	clone.Status.Source.Class = "backed"
-	unready := &snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: "monday"}, Spec: snapv1.VolumeSnapshotContentSpec{
+	unready := &snapv1.VolumeSnapshotContent{Name: "monday", Spec: snapv1.VolumeSnapshotContentSpec{
 		Driver: pvc.Driver, Source: snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("shop/backed/monday")}}}
 	ready := unready.DeepCopy()
 	ready.Status = &snapv1.VolumeSnapshotContentStatus{ReadyToUse: new(true)}
 	moved := cold.DeepCopy()
 	moved.Status.Cold.Bucket = "s3://former"
-	stored := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "monday"},
+	stored := &v1alpha1.Snapshot{Namespace: "shop", Name: "monday",
 		Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Class: "backed"}}
 	const checked = `"url": "s3://first", "former": ["s3://former"]`
 	require.Contains(t, changeClass(t, moved, "backed", "none", "none", checked), "cold data")

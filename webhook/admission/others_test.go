@@ -45,7 +45,7 @@ func vendor(t *testing.T, k *k8s, ns string, again admissionregistrationv1.Reinv
 		Name: "pods.vendor.example", AdmissionReviewVersions: []string{"v1"}, FailurePolicy: &fail, SideEffects: &none, TimeoutSeconds: &seconds, ReinvocationPolicy: &again,
 		ClientConfig: admissionregistrationv1.WebhookClientConfig{URL: &url, CABundle: k.server.CA},
 		Rules: []admissionregistrationv1.RuleWithOperations{{Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Create},
-			Rule: admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}, Scope: &scope}}},
+			APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}, Scope: &scope}},
 	}}
 	c.Webhooks[0].NamespaceSelector = inNamespace(ns)
 	require.NoError(t, k.client.Create(t.Context(), c))

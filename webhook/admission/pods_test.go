@@ -218,7 +218,7 @@ func TestUnannotatedAndOptedOutPodsAreUnchanged(t *testing.T) {
 		"annotation": func(p *corev1.Pod) { p.Annotations["remora.dev/inject"] = "false" },
 	} {
 		pod := annotated(ns, name, nil)
-		pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+		pod.Spec.Volumes = []corev1.Volume{{Name: "data", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 		change(pod)
 		require.NoError(t, k.client.Create(t.Context(), pod))
 		require.Empty(t, pod.Spec.InitContainers, name)
@@ -236,7 +236,7 @@ func TestNotOptedIn(t *testing.T) {
 	ns := k.namespace(t)
 	earlier := deployment(ns, "earlier")
 	require.NoError(t, k.client.Create(t.Context(), earlier))
-	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}},
+	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{Name: ns},
 		client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"labels":{"remora.dev/injection":null}}}`))))
 	d := deployment(ns, "web")
 	d.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
@@ -299,8 +299,8 @@ func withUnknownClaim(namespace string) *corev1.Pod {
 }
 
 func claimVolume(claim string) []corev1.Volume {
-	return []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}}
+	return []corev1.Volume{{Name: "data",
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
 }
 
 // TestMistypedLabel checks that a mistyped namespace label produces a warning when it is set. The
@@ -334,7 +334,7 @@ func TestRefused(t *testing.T) {
 	k := realCluster(t)
 	ns := k.namespace(t)
 	ours := func(kind string) corev1.Volume {
-		return corev1.Volume{Name: "theirs", VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: map[string]string{"kind": kind}}}}
+		return corev1.Volume{Name: "theirs", CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: map[string]string{"kind": kind}}}
 	}
 	sidecar := corev1.Container{Name: "remora", Image: image, RestartPolicy: new(corev1.ContainerRestartPolicyAlways), SecurityContext: restricted().Containers[0].SecurityContext}
 	for name, c := range map[string]struct {
@@ -400,8 +400,8 @@ func TestRunningPod(t *testing.T) {
 	debug := func(volume string) error {
 		now := &corev1.Pod{}
 		require.NoError(t, k.client.Get(t.Context(), client.ObjectKeyFromObject(pod), now))
-		now.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "sh", TerminationMessagePolicy: "File",
-			ImagePullPolicy: "Always", SecurityContext: restricted().Containers[0].SecurityContext, VolumeMounts: []corev1.VolumeMount{{Name: volume, MountPath: "/x"}}}}}
+		now.Spec.EphemeralContainers = []corev1.EphemeralContainer{{Name: "debug", Image: "sh", TerminationMessagePolicy: "File",
+			ImagePullPolicy: "Always", SecurityContext: restricted().Containers[0].SecurityContext, VolumeMounts: []corev1.VolumeMount{{Name: volume, MountPath: "/x"}}}}
 		return k.client.SubResource("ephemeralcontainers").Update(t.Context(), now)
 	}
 	require.ErrorContains(t, debug("remora-disks"), "spec.ephemeralContainers[debug].volumeMounts: \"remora-disks\": is a volume reserved for the sidecar")

@@ -92,7 +92,7 @@ type claimLookup struct {
 
 // classify returns nil for a claim of another driver.
 func (l claimLookup) classify(ctx context.Context, use pvc.Use) (*podClaim, error) {
-	uncertain := &podClaim{Provisioned: spec.Provisioned{Restores: true}}
+	uncertain := &podClaim{Restores: true}
 	if use.Template != nil {
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: use.Template.ObjectMeta, Spec: use.Template.Spec}
 		class, err := l.classOrDefault(ctx, claim)
@@ -157,7 +157,7 @@ func (l claimLookup) unbound(ctx context.Context, storageClass string, claim *co
 	}
 	class := cmp.Or(sc.Parameters[spec.AttrClass], l.defaultClass)
 	restores := claim.Annotations[spec.Domain+"/"+spec.AttrFrom] != "" || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
-	return &podClaim{Provisioned: spec.Provisioned{Class: class, Replicas: l.classes[class].Replicas, Restores: restores},
+	return &podClaim{Class: class, Replicas: l.classes[class].Replicas, Restores: restores,
 		singleWriter: hasSingleWriter(claim), shared: nameIfShared(claim, sc.Parameters[spec.ParameterSharing] == spec.SharingCluster)}, nil
 }
 
@@ -176,7 +176,7 @@ func nameIfShared(claim *corev1.PersistentVolumeClaim, acrossNodes bool) string 
 // bound describes a claim that is bound to one of Remora's PVs. If the PV's Volume is unusable, the
 // pod still gets its sidecar, and the node plugin reports the cause.
 func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) (*podClaim, error) {
-	c := &podClaim{Provisioned: spec.Provisioned{Class: l.defaultClass, Restores: true}, exclusive: pvc.Exclusive(&claim.Spec),
+	c := &podClaim{Class: l.defaultClass, Restores: true, exclusive: pvc.Exclusive(&claim.Spec),
 		singleWriter: hasSingleWriter(claim), shared: nameIfShared(claim, false)}
 	handle, invalid := pvc.Resolve(pv)
 	if invalid != nil {

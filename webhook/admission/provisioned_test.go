@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -20,15 +19,15 @@ import (
 // podWithClaim returns a pod that mounts a claim, and has no annotations.
 func podWithClaim(ns, name, claim string) *corev1.Pod {
 	p := annotated(ns, name, nil)
-	p.Annotations, p.Spec.Volumes = nil, []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}}
+	p.Annotations, p.Spec.Volumes = nil, []corev1.Volume{{Name: "data",
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
 	return p
 }
 
 // claimOf creates a claim and its StorageClass.
 func (k *k8s) claimOf(t *testing.T, ns, name, provisioner string) *corev1.PersistentVolumeClaim {
-	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: ns + name}, Provisioner: provisioner}
-	c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: name},
+	class := &storagev1.StorageClass{Name: ns + name, Provisioner: provisioner}
+	c := &corev1.PersistentVolumeClaim{Namespace: ns, Name: name,
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class.Name,
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(1 << 30)}}}
@@ -82,7 +81,7 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 	guest := podWithClaim(ns, "guest", "web")
 	require.NoError(t, k.client.Create(ctx, owner))
 	require.NoError(t, k.client.Create(ctx, guest))
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "pvc-1"},
+	o := &v1alpha1.VolumeObject{Namespace: ns, Name: "pvc-1",
 		Spec:   v1alpha1.VolumeObjectSpec{Class: "replicated", Size: 1 << 30, Claim: "web"},
 		Status: v1alpha1.VolumeObjectStatus{Replicas: 3, OwnerPod: owner.Name, OwnerUID: string(owner.UID), OwnerNode: "n2"}}
 	o.Status.Guests = []v1alpha1.Guest{{Pod: guest.Name, UID: string(guest.UID)}}
@@ -95,7 +94,7 @@ func TestAPodJoinsTheOwnerOfItsClaim(t *testing.T) {
 		p.OwnerReferences = owned(owner, "apps/v1", "ReplicaSet")
 		return p
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n2"}}
+	node := &corev1.Node{Name: "n2"}
 	k.addNode(t, node)
 	k.pinned(t, next, "n2")
 	k.pinned(t, func() *corev1.Pod { p := next(); p.Spec.NodeSelector = map[string]string{"pool": "new"}; return p })

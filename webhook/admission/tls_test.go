@@ -18,7 +18,6 @@ import (
 	"github.com/stretchr/testify/require"
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/webhook"
@@ -88,9 +87,9 @@ func TestSelfSigned(t *testing.T) {
 	ns := k.namespace(t)
 	none, url := admissionregistrationv1.SideEffectClassNone, "https://127.0.0.1:1/"
 	hook := admissionregistrationv1.WebhookClientConfig{URL: &url}
-	m := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: ns}, Webhooks: []admissionregistrationv1.MutatingWebhook{
+	m := &admissionregistrationv1.MutatingWebhookConfiguration{Name: ns, Webhooks: []admissionregistrationv1.MutatingWebhook{
 		{Name: "a.example.com", ClientConfig: hook, SideEffects: &none, AdmissionReviewVersions: []string{"v1"}}, {Name: "b.example.com", ClientConfig: hook, SideEffects: &none, AdmissionReviewVersions: []string{"v1"}}}}
-	v := &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: ns}, Webhooks: []admissionregistrationv1.ValidatingWebhook{
+	v := &admissionregistrationv1.ValidatingWebhookConfiguration{Name: ns, Webhooks: []admissionregistrationv1.ValidatingWebhook{
 		{Name: "a.example.com", ClientConfig: hook, SideEffects: &none, AdmissionReviewVersions: []string{"v1"}}}}
 	require.NoError(t, k.client.Create(t.Context(), m))
 	require.NoError(t, k.client.Create(t.Context(), v))
@@ -182,7 +181,7 @@ func TestClockSkew(t *testing.T) {
 		secret, changes := &corev1.Secret{}, 0
 		for range 3 {
 			for _, ahead := range c.ahead {
-				s := &selfSigned{SelfSigned: SelfSigned{Namespace: "ns", Service: "webhook", Now: func() time.Time { return now.Add(ahead) }}}
+				s := &selfSigned{Namespace: "ns", Service: "webhook", Now: func() time.Time { return now.Add(ahead) }}
 				changed, err := s.renew(secret)
 				require.NoError(t, err)
 				if changed {

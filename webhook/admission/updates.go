@@ -186,8 +186,7 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 		if !found {
 			class.MaxSize = spec.MaxSize
 		}
-		var problem spec.Problem
-		if errors.As(spec.CheckGrowth(&now, class), &problem) {
+		if problem, ok := errors.AsType[spec.Problem](spec.CheckGrowth(&now, class)); ok {
 			r.problems = append(r.problems, problem)
 		}
 		if now.Spec.Claim != "" {

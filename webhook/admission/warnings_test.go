@@ -69,7 +69,7 @@ func TestWarnings(t *testing.T) {
 	pod.Annotations["karpenter.sh/do-not-disrupt"] = "true"
 	pod.Annotations["data.remora.dev/class"] = "single"
 	const want = `cluster-autoscaler.kubernetes.io/safe-to-evict: "true": lets an autoscaler delete the pod's node, which holds the only replica of data; fix: remove the annotation so that Remora sets it to "false"`
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: pod.Annotations}, Spec: pod.Spec}}}
+	set := &appsv1.StatefulSet{Name: "db", Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: pod.Annotations}, Spec: pod.Spec}}}
 	require.Equal(t, []string{want}, h.ask(t, PathValidateWorkloads, "StatefulSet", typed(t, "apps/v1", "StatefulSet", set)).Warnings)
 	require.Equal(t, []string{want}, h.injected(t, pod).Warnings)
 

@@ -22,7 +22,7 @@ import (
 // template returns the pod from annotated as a pod template with workload labels.
 func template() corev1.PodTemplateSpec {
 	pod := annotated("", "", nil)
-	return corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "x"}, Annotations: pod.Annotations}, Spec: pod.Spec}
+	return corev1.PodTemplateSpec{Labels: map[string]string{"app": "x"}, Annotations: pod.Annotations, Spec: pod.Spec}
 }
 
 func selector() *metav1.LabelSelector {
@@ -82,7 +82,7 @@ func TestWorkloads(t *testing.T) {
 
 // withClaim returns a StatefulSet with a volumeClaimTemplate named data.
 func withClaim(ns, name string) *appsv1.StatefulSet {
-	s := &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Selector: selector(), Template: template(), VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"},
+	s := &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Selector: selector(), Template: template(), VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{Name: "data",
 		Spec: corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{"ReadWriteOnce"}, Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{"storage": resource.MustParse("3Gi")}}}}}}}
 	s.Namespace, s.Name = ns, name
 	return s
@@ -119,7 +119,7 @@ func TestReplacedClaims(t *testing.T) {
 
 	wiki := deployment(ns, "wiki")
 	wiki.Spec.Template.Annotations = replaces
-	wiki.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "wiki"}}}}
+	wiki.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "wiki"}}}
 	require.ErrorContains(t, k.client.Create(t.Context(), wiki.DeepCopy()), "kubectl get pvc wiki -n "+ns+" shows the claim's size, but the claim does not exist yet: create it first")
 	alone := annotated(ns, "alone", replaces)
 	alone.Spec = wiki.Spec.Template.Spec
@@ -172,7 +172,7 @@ func TestOldWorkload(t *testing.T) {
 	d.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data"}}
 	require.NoError(t, k.client.Create(t.Context(), d))
 	opt := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"remora.dev/revision":null}}}`))
-	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, opt))
+	require.NoError(t, k.client.Patch(t.Context(), &corev1.Namespace{Name: ns}, opt))
 	merge := func(text string) error {
 		return k.client.Patch(t.Context(), d.DeepCopy(), client.RawPatch("application/merge-patch+json", []byte(text)))
 	}

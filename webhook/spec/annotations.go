@@ -90,7 +90,7 @@ func (p *parser) volumeNames() {
 		p.bad(KeyVolumes, "lists no volumes", namesAllowed, `use, for example, "data", or remove the annotation`)
 		return
 	}
-	for _, item := range strings.Split(list, ",") {
+	for item := range strings.SplitSeq(list, ",") {
 		name := strings.TrimSpace(item)
 		p.listed = append(p.listed, name)
 		switch {

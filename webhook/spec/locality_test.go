@@ -9,7 +9,7 @@ import (
 )
 
 func classWithLocality(locality v1alpha1.Locality, engine v1alpha1.Engine) (Class, []Problem) {
-	return NewClass("own", v1alpha1.VolumeClassSpec{ClusterPolicy: v1alpha1.ClusterPolicy{Locality: locality}, Engine: engine})
+	return NewClass("own", v1alpha1.VolumeClassSpec{Locality: locality, Engine: engine})
 }
 
 func TestLocalityReachesTheSidecar(t *testing.T) {

@@ -210,11 +210,10 @@ func baseOf(workload, set string, volumes, objects []string) (string, error) {
 	for _, object := range objects {
 		for _, v := range volumes {
 			end, ok := strings.CutPrefix(object, v+"-")
-			dash := strings.LastIndexByte(end, '-')
-			if !ok || dash < 0 {
+			base, _, dashed := strings.CutLast(end, "-")
+			if !ok || !dashed {
 				continue
 			}
-			base := end[:dash]
 			if _, numbered := (Slot{Workload: base}).Index(v, object); !numbered {
 				continue
 			}

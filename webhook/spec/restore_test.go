@@ -10,11 +10,11 @@ import (
 
 func TestRestorePolicy(t *testing.T) {
 	for policy, full := range map[v1alpha1.RestorePolicy]bool{"": false, "lazy": false, "full": true} {
-		class, problems := NewClass("own", v1alpha1.VolumeClassSpec{ClusterPolicy: v1alpha1.ClusterPolicy{Restore: policy}})
+		class, problems := NewClass("own", v1alpha1.VolumeClassSpec{Restore: policy})
 		require.Empty(t, problems)
 		require.Equal(t, full, class.FullRestore, policy)
 	}
-	_, problems := NewClass("own", v1alpha1.VolumeClassSpec{ClusterPolicy: v1alpha1.ClusterPolicy{Restore: "eager"}})
+	_, problems := NewClass("own", v1alpha1.VolumeClassSpec{Restore: "eager"})
 	require.Len(t, problems, 1)
 	require.Equal(t, "spec.restore", problems[0].Key)
 	require.Equal(t, "lazy, full", problems[0].Allowed)

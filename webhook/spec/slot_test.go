@@ -59,7 +59,7 @@ func cluster() server {
 // newPod returns a pod with the given controller. An empty generate means that the pod has a fixed
 // name.
 func newPod(name, generate, apiVersion, kind, owner string, more ...func(*corev1.Pod)) *corev1.Pod {
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, GenerateName: generate}}
+	p := &corev1.Pod{Namespace: "shop", Name: name, GenerateName: generate}
 	if kind != "" {
 		yes := true
 		p.OwnerReferences = []metav1.OwnerReference{{Kind: "Node", Name: "not-the-controller"}, {APIVersion: apiVersion, Kind: kind, Name: owner, Controller: &yes}}

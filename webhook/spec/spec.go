@@ -249,7 +249,7 @@ func (v Volume) Flag() string {
 func ParseVolumeFlag(s string) (Volume, error) {
 	v := Volume{Engine: v1alpha1.EngineReplicated, Mode: ModeFilesystem, Access: ReadWriteOnce}
 	seen := map[string]bool{}
-	for _, field := range strings.Split(s, ",") {
+	for field := range strings.SplitSeq(s, ",") {
 		key, value, ok := strings.Cut(field, "=")
 		if !ok || seen[key] {
 			return Volume{}, fmt.Errorf("--volume %q: %q is not KEY=VALUE or repeats a key", s, field)

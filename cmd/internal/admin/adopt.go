@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -47,7 +46,7 @@ func (c *Cluster) stranded(ctx context.Context) (all []rules.StrandedVolume, _ e
 
 // namespaceOf returns the Namespace of a stranded volume. Its UID is empty if it does not exist.
 func (c *Cluster) namespaceOf(ctx context.Context, v rules.StrandedVolume) (*corev1.Namespace, error) {
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v.Namespace}}
+	namespace := &corev1.Namespace{Name: v.Namespace}
 	return namespace, client.IgnoreNotFound(c.Objects.Get(ctx, client.ObjectKeyFromObject(namespace), namespace))
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -30,7 +29,7 @@ func TestAdviceAndStatusNameTheDiskOfAReplica(t *testing.T) {
 }
 
 func TestAPodOutsideTheRolloutIsNotToBeDeleted(t *testing.T) {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{appsv1.PodIndexLabel: "1"}}}
+	pod := &corev1.Pod{Labels: map[string]string{appsv1.PodIndexLabel: "1"}}
 	var set appsv1.StatefulSet
 	require.True(t, rollsOut(&set, pod))
 	set.Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(2))}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/internal/cluster/diagnosis/diagnosistest"
@@ -16,7 +15,7 @@ import (
 func TestReportsOfOneNamespaceNameNoOther(t *testing.T) {
 	c := tieredCluster(t, nil, nil)
 	for _, name := range []string{"shop", "bank", "remora-system"} {
-		require.NoError(t, c.Objects.Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}))
+		require.NoError(t, c.Objects.Create(t.Context(), &corev1.Namespace{Name: name}))
 	}
 	kept := []doctor.Finding{{About: "pod shop/bank"}, {About: "node n1", Fix: "kubectl -n remora-system get pods"}}
 	all := append([]doctor.Finding{{About: "pod bank/db"}, {About: "namespace bank"}, {About: "a pod in bank"},

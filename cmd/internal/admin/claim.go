@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -36,7 +35,7 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if o.Spec.Sharing != "" {
 		mode = corev1.ReadWriteMany
 	}
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name},
+	claim := &corev1.PersistentVolumeClaim{Namespace: c.Namespace, Name: name,
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeMode: pvc.ModeOf(o),
 			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(o.Spec.Size)}}}
@@ -124,7 +123,7 @@ func (c *Cluster) createClaim(ctx context.Context, claim *corev1.PersistentVolum
 	} else if !apierrors.IsAlreadyExists(err) {
 		return err
 	}
-	*claim = corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: claim.Name}}
+	*claim = corev1.PersistentVolumeClaim{Namespace: claim.Namespace, Name: claim.Name}
 	if err = c.Objects.Get(ctx, client.ObjectKeyFromObject(claim), claim); err == nil &&
 		(pv != "" && claim.Spec.VolumeName != pv || pv == "" && claim.Annotations[v1alpha1.AnnotationVolume] != wanted) {
 		return fmt.Errorf("claim %s already exists; fix: give another name as the second argument, or delete the "+

@@ -41,7 +41,7 @@ func TestCoverageAndItsFindings(t *testing.T) {
 	require.Regexp(t, `data-omitted +None +- +- +no pod uses`, out.String())
 	require.NotRegexp(t, "data-current|data-empty", out.String())
 
-	schedule := &v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
+	schedule := &v1alpha1.SnapshotSchedule{Namespace: "shop", Name: "db"}
 	schedule.Status.Message = "pod db-1 is not running"
 	require.NoError(t, c.Objects.Create(t.Context(), schedule))
 	findings := examineCoverage(t.Context(), c.Objects, s)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -61,7 +60,7 @@ var errNoDecision = errors.New("the controller has not decided within a minute; 
 
 // growClaim raises the request of a Volume's claim.
 func (c *Cluster) growClaim(ctx context.Context, o *v1alpha1.VolumeObject, size int64) error {
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Spec.Claim}}
+	claim := &corev1.PersistentVolumeClaim{Namespace: o.Namespace, Name: o.Spec.Claim}
 	patch := fmt.Appendf(nil, `{"spec":{"resources":{"requests":{"storage":%q}}}}`, v1alpha1.FormatSize(size))
 	if err := c.Objects.Patch(ctx, claim, client.RawPatch(types.MergePatchType, patch)); err != nil {
 		return err

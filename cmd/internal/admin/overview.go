@@ -47,7 +47,7 @@ func (c *Cluster) Overview(ctx context.Context) (overview.Cluster, error) {
 // newOverview summarizes a State. If only is set, the State has just the volumes and pods of that namespace.
 func newOverview(s *rules.State, reports []v1alpha1.StorageReport, only string) overview.Cluster {
 	all := overview.Cluster{Time: s.Now, Only: only, Findings: findingsOf(s, reports, only), Volumes: []overview.Volume{},
-		Capacity: overview.Capacity{Disks: disksOf(s), Teams: []overview.Team{}}}
+		Disks: disksOf(s), Teams: []overview.Team{}}
 	backups, teams := map[string]overview.Backup{}, map[string]overview.Team{}
 	for _, b := range diagnosis.CoverageOf(s.Volumes, s.Classes, s.Now) {
 		backups[b.ID] = overview.Backup{State: b.State, Late: b.Overdue(s.Now), RecoveryPoint: b.RecoveryPoint.Time, Message: b.Message}

@@ -34,7 +34,7 @@ func crowded() *rules.State {
 		s.Volumes = append(s.Volumes, o)
 	}
 	for _, node := range first.Status.Nodes {
-		s.Contacts = append(s.Contacts, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName(node)}})
+		s.Contacts = append(s.Contacts, &corev1.ConfigMap{Name: health.ContactName(node)})
 	}
 	diagnosistest.Down(s, "n3")
 	return s
@@ -56,7 +56,7 @@ func TestOverview(t *testing.T) {
 	s := crowded()
 	s.Nodes["n1"].Report.Disks = []health.Disk{{Path: "/a", Used: 95, Free: 5, Growth: 2, Committed: 70, Capacity: 90}}
 	s.Volumes[1].Status.Backup = v1alpha1.BackupStatus{RecoveryPoint: metav1.NewTime(s.Now.Add(-time.Hour)), Deadline: metav1.Unix(1, 0)}
-	report := v1alpha1.StorageReport{ObjectMeta: metav1.ObjectMeta{Namespace: "team-1"}, Status: v1alpha1.StorageReportStatus{
+	report := v1alpha1.StorageReport{Namespace: "team-1", Status: v1alpha1.StorageReportStatus{
 		Budget: v1alpha1.BudgetStatus{Limit: 20 << 30}, Findings: []v1alpha1.Finding{{Level: "stops", About: "pod team-1/p", Text: "waits"}}}}
 	all := newOverview(s, []v1alpha1.StorageReport{report}, "")
 	require.Equal(t, []overview.Disk{{Node: "n1", Path: "/a", Problem: "almost full", Used: 95, Free: 5, Promised: 70, Capacity: 90, DaysUntilFull: 2.5},

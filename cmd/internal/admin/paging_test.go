@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -35,7 +34,7 @@ func (m *manyPods) List(_ context.Context, list client.ObjectList, options ...cl
 	end := min(first+int(o.Limit), m.total)
 	pods := list.(*corev1.PodList)
 	for i := first; i < end; i++ {
-		pod := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint("pod-", i)}}
+		pod := corev1.Pod{Namespace: "shop", Name: fmt.Sprint("pod-", i)}
 		if i%100 == 0 {
 			pod.Annotations = map[string]string{spec.KeyStatus: "{}"}
 		}

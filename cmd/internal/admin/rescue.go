@@ -13,7 +13,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -119,7 +118,7 @@ func (c *Cluster) recoverVolume(ctx context.Context, v deleted) error {
 		}
 		return v.tombstone.Recover(ctx, c.Objects, namespace)
 	}
-	report := &v1alpha1.StorageReport{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: v1alpha1.ReportName}}
+	report := &v1alpha1.StorageReport{Namespace: c.Namespace, Name: v1alpha1.ReportName}
 	request := v.ID + "/" + strconv.FormatInt(time.Now().UnixNano(), 36)
 	if err := c.Annotate(ctx, report, v1alpha1.AnnotationUndelete, request); err != nil {
 		return err

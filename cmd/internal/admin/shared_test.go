@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -28,7 +27,7 @@ func healthyShared() (*rules.State, *v1alpha1.VolumeObject) {
 		diagnosistest.Reports(status.InSync)(s, node)
 	}
 	for _, c := range o.Status.Clients {
-		s.Pods = append(s.Pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: c.Pod, UID: types.UID(c.UID)},
+		s.Pods = append(s.Pods, &corev1.Pod{Namespace: "shop", Name: c.Pod, UID: types.UID(c.UID),
 			Spec: corev1.PodSpec{NodeName: c.Node}, Status: corev1.PodStatus{Phase: corev1.PodRunning}})
 	}
 	return s, o

@@ -21,7 +21,7 @@ import (
 
 // begin checks a request and writes the record. It returns nil if the claim is already migrated.
 func (m *Migration) begin(ctx context.Context, r Request) (*state, error) {
-	s := &state{Migration: m, record: record{ID: rand.String(5), Phase: fencing, Class: r.Class, Size: r.Size, Image: r.Image, Node: r.Node}}
+	s := &state{Migration: m, ID: rand.String(5), Phase: fencing, Class: r.Class, Size: r.Size, Image: r.Image, Node: r.Node}
 	var err error
 	if s.claim, s.source, err = m.boundClaim(ctx); err != nil {
 		return nil, refusal(err)

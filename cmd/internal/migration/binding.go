@@ -96,8 +96,8 @@ func withoutBinding(c *corev1.PersistentVolumeClaim) corev1.PersistentVolumeClai
 		return name != corev1.BetaStorageClassAnnotation &&
 			slices.Contains([]string{"pv.kubernetes.io", "volume.kubernetes.io", "volume.beta.kubernetes.io"}, prefix)
 	})
-	return corev1.PersistentVolumeClaim{Spec: c.Spec, ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: c.Name,
-		UID: c.UID, Labels: c.Labels, Annotations: c.Annotations, OwnerReferences: c.OwnerReferences}}
+	return corev1.PersistentVolumeClaim{Spec: c.Spec, Namespace: c.Namespace, Name: c.Name,
+		UID: c.UID, Labels: c.Labels, Annotations: c.Annotations, OwnerReferences: c.OwnerReferences}
 }
 
 func (s *state) newRestoredClaim() *corev1.PersistentVolumeClaim {
@@ -130,7 +130,7 @@ func (s *state) newTargetClaim() *corev1.PersistentVolumeClaim {
 
 func (s *state) newTemporaryClaim(role, class string, requests corev1.ResourceList) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.name(role), Labels: map[string]string{key: s.ID}},
+		Namespace: s.Namespace, Name: s.name(role), Labels: map[string]string{key: s.ID},
 		Spec: corev1.PersistentVolumeClaimSpec{AccessModes: s.Original.Spec.AccessModes, VolumeMode: s.Original.Spec.VolumeMode,
 			StorageClassName: &class, Resources: corev1.VolumeResourceRequirements{Requests: requests}},
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/transfer"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -43,9 +42,9 @@ func (w *world) requireUsable(class string) *corev1.PersistentVolume {
 }
 
 func (w *world) startPod(node string) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "db-0"}, Spec: corev1.PodSpec{NodeName: node,
-		Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimName}}}}}}
+	pod := &corev1.Pod{Namespace: namespace, Name: "db-0", Spec: corev1.PodSpec{NodeName: node,
+		Volumes: []corev1.Volume{{
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimName}}}}}
 	w.create(pod)
 	return pod
 }
@@ -157,10 +156,10 @@ func TestFailedPods(t *testing.T) {
 
 func TestCancelRetainsAVolumeThatExistedBefore(t *testing.T) {
 	inWorld(t, "static", func(w *world) {
-		w.create(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "static"}, Spec: corev1.PersistentVolumeSpec{
+		w.create(&corev1.PersistentVolume{Name: "static", Spec: corev1.PersistentVolumeSpec{
 			StorageClassName: "static", Capacity: pvc.Storage(1 << 30), PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete}})
 		w.exitStatus, w.afterWrite = transfer.ExitNotEmpty, func() {
-			s := state{Migration: &Migration{Claim: claimName}, record: record{ID: w.pv(sourceName).Labels[key]}}
+			s := state{Migration: &Migration{Claim: claimName}, ID: w.pv(sourceName).Labels[key]}
 			pv := w.pv("static")
 			pv.Spec.ClaimRef, pv.Status.Phase = &corev1.ObjectReference{Namespace: namespace, Name: s.name("target")}, corev1.VolumeAvailable
 			w.update(pv)
@@ -203,7 +202,7 @@ func TestRefusals(t *testing.T) {
 		"enforce=baseline":                     {func(w *world) { w.rejection = errors.New("violates PodSecurity") }, toRemora()},
 		"exceeded quota; fix":                  {func(w *world) { w.rejection = errors.New("exceeded quota") }, toRemora()},
 		"remora.dev/injection=enabled": {func(w *world) {
-			require.NoError(w, w.api.Update(w.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}))
+			require.NoError(w, w.api.Update(w.Context(), &corev1.Namespace{Name: namespace}))
 		}, toRemora()},
 	} {
 		inWorld(t, want, func(w *world) {

@@ -52,8 +52,8 @@ func (s *state) newPod() *corev1.Pod {
 	spec := corev1.PodSpec{RestartPolicy: corev1.RestartPolicyNever, AutomountServiceAccountToken: new(false)}
 	for _, role := range []string{"source", "target"} {
 		readOnly := role == "source" || s.Phase == comparing
-		spec.Volumes = append(spec.Volumes, corev1.Volume{Name: role, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: s.name(role), ReadOnly: readOnly}}})
+		spec.Volumes = append(spec.Volumes, corev1.Volume{Name: role,
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: s.name(role), ReadOnly: readOnly}})
 		if pvc.Raw(&s.Original.Spec) {
 			c.VolumeDevices = append(c.VolumeDevices, corev1.VolumeDevice{Name: role, DevicePath: "/" + role})
 		} else {
@@ -72,8 +72,8 @@ func (s *state) newPod() *corev1.Pod {
 			RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{term}}}}
 		spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 	}
-	return &corev1.Pod{Spec: spec, ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.podName(),
-		Labels: map[string]string{key: s.ID}, Annotations: map[string]string{settingsKey: s.podSettings()}}}
+	return &corev1.Pod{Spec: spec, Namespace: s.Namespace, Name: s.podName(),
+		Labels: map[string]string{key: s.ID}, Annotations: map[string]string{settingsKey: s.podSettings()}}
 }
 
 // podSettings describes the settings that may change while a migration continues. Webhooks can change

@@ -94,7 +94,7 @@ func (s *state) createClaim(ctx context.Context, c *corev1.PersistentVolumeClaim
 
 func (s *state) existingOwners(ctx context.Context, c *corev1.PersistentVolumeClaim) (all []metav1.OwnerReference, _ error) {
 	for _, ref := range c.OwnerReferences {
-		owner := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: ref.APIVersion, Kind: ref.Kind}}
+		owner := &metav1.PartialObjectMetadata{APIVersion: ref.APIVersion, Kind: ref.Kind}
 		switch err := s.Client.Get(ctx, client.ObjectKey{Namespace: s.Namespace, Name: ref.Name}, owner); {
 		case err == nil && owner.UID == ref.UID && owner.DeletionTimestamp == nil:
 			all = append(all, ref)

@@ -25,7 +25,7 @@ func (w *world) editClaim(edit func(*corev1.PersistentVolumeClaim)) {
 
 // newOwner creates the StatefulSet "db", which adopts the claim if that exists.
 func (w *world) newOwner() *appsv1.StatefulSet {
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "db"}}
+	set := &appsv1.StatefulSet{Namespace: namespace, Name: "db"}
 	w.create(set)
 	w.editClaim(func(c *corev1.PersistentVolumeClaim) { c.OwnerReferences = ownedBy(set) })
 	return set

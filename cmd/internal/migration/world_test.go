@@ -53,8 +53,8 @@ type world struct {
 }
 
 func newClaim() *corev1.PersistentVolumeClaim {
-	return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: claimName,
-		Labels: map[string]string{"app": "db"}, Annotations: map[string]string{"meta.helm.sh/release-name": "db"}},
+	return &corev1.PersistentVolumeClaim{Namespace: namespace, Name: claimName,
+		Labels: map[string]string{"app": "db"}, Annotations: map[string]string{"meta.helm.sh/release-name": "db"},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: new("old"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources: corev1.VolumeResourceRequirements{Requests: pvc.Storage(1 << 30)}}}
 }
@@ -67,9 +67,9 @@ func newWorld(t *testing.T) *world {
 		WithObjectTracker(clienttesting.NewObjectTracker(kinds, scheme.Codecs.UniversalDecoder())).Build()}
 	claim := newClaim()
 	claim.Annotations["volume.kubernetes.io/selected-node"] = "n1"
-	w.create(claim, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{"remora.dev/injection": "enabled"}}},
-		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "remora"}, Provisioner: pvc.Driver},
-		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "static"}, Provisioner: "kubernetes.io/no-provisioner"})
+	w.create(claim, &corev1.Namespace{Name: namespace, Labels: map[string]string{"remora.dev/injection": "enabled"}},
+		&storagev1.StorageClass{Name: "remora", Provisioner: pvc.Driver},
+		&storagev1.StorageClass{Name: "static", Provisioner: "kubernetes.io/no-provisioner"})
 	w.provision(sourceName, claim)
 	w.settle()
 	return w
@@ -113,7 +113,7 @@ func (w *world) list() (pvs corev1.PersistentVolumeList, claims corev1.Persisten
 }
 
 func (w *world) provision(name string, c *corev1.PersistentVolumeClaim) {
-	w.create(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PersistentVolumeSpec{
+	w.create(&corev1.PersistentVolume{Name: name, Spec: corev1.PersistentVolumeSpec{
 		StorageClassName: pvc.Class(c), Capacity: c.Spec.Resources.Requests, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
 		ClaimRef: &corev1.ObjectReference{Namespace: namespace, Name: c.Name, UID: c.UID}}})
 }

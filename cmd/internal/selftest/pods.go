@@ -49,7 +49,7 @@ func (b *sandbox) probePod(name string, source corev1.VolumeSource, nodes []stri
 		terms = append(terms, corev1.NodeSelectorTerm{MatchFields: []corev1.NodeSelectorRequirement{
 			{Key: metav1.ObjectNameField, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}}})
 	}
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: b.name, Name: name}, Spec: corev1.PodSpec{
+	return &corev1.Pod{Namespace: b.name, Name: name, Spec: corev1.PodSpec{
 		Affinity: &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 			RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: terms}}},
 		Tolerations:                   []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, // a class can select tainted nodes

@@ -67,8 +67,8 @@ func newSandbox(objects client.Client, cfg *rest.Config, p plan) (*sandbox, erro
 
 func (b *sandbox) create(ctx context.Context) error {
 	// An interrupted request may still take effect, so this one is not interrupted.
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: b.name,
-		Labels: map[string]string{spec.Domain + "/injection": "enabled", labelSelftest: "true"}}}
+	namespace := &corev1.Namespace{Name: b.name,
+		Labels: map[string]string{spec.Domain + "/injection": "enabled", labelSelftest: "true"}}
 	if err := b.objects.Create(context.WithoutCancel(ctx), namespace); err != nil {
 		return fmt.Errorf("create namespace %s: %w", b.name, err)
 	}
@@ -119,7 +119,7 @@ func (b *sandbox) networkPolicy() *networkingv1.NetworkPolicy {
 	probes := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{}}
 	keepers := networkingv1.NetworkPolicyPeer{NamespaceSelector: &metav1.LabelSelector{
 		MatchLabels: map[string]string{corev1.LabelMetadataName: b.plan.component.Namespace}}}
-	return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "selftest"}, Spec: networkingv1.NetworkPolicySpec{
+	return &networkingv1.NetworkPolicy{Name: "selftest", Spec: networkingv1.NetworkPolicySpec{
 		Ingress: []networkingv1.NetworkPolicyIngressRule{{Ports: ports, From: []networkingv1.NetworkPolicyPeer{probes}}},
 		Egress:  []networkingv1.NetworkPolicyEgressRule{{Ports: ports, To: []networkingv1.NetworkPolicyPeer{probes, keepers}}}}}
 }
@@ -130,7 +130,7 @@ func (b *sandbox) copySecret(ctx context.Context, name string) error {
 		return client.IgnoreNotFound(err) // the kubelet ignores a missing pull secret, too
 	}
 	return client.IgnoreAlreadyExists(b.objects.Create(ctx,
-		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: b.name, Name: name}, Type: s.Type, Data: s.Data}))
+		&corev1.Secret{Namespace: b.name, Name: name, Type: s.Type, Data: s.Data}))
 }
 
 // warnings returns the newest warning events of the namespace, each after a semicolon.
@@ -151,7 +151,7 @@ func (b *sandbox) warnings(ctx context.Context) string {
 // remove deletes the namespace, and what would outlive it: data that is kept for an undelete, retained
 // PersistentVolumes, snapshots, keys and the class.
 func (b *sandbox) remove(ctx context.Context) error {
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: b.name}}
+	namespace := &corev1.Namespace{Name: b.name}
 	err := poll(ctx, func() error {
 		pending, err := b.disableRetention(ctx)
 		if err == nil {

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/selftest/probe"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -43,7 +42,7 @@ func TestDisksAndLinksAreJudged(t *testing.T) {
 }
 
 func TestATaintedControlPlaneLeavesTooFewNodes(t *testing.T) {
-	controller := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"}},
+	controller := &corev1.Pod{Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"},
 		Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}}
 	s := &rules.State{Nodes: map[string]rules.Node{}, OwnPods: []*corev1.Pod{controller}}
 	for _, name := range []string{"n1", "n2", "n3"} {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -59,7 +58,7 @@ func (t *test) tryVolume(ctx context.Context, h hardware) {
 
 func (v *trial) create(ctx context.Context) (_ string, err error) {
 	began, class := time.Now(), v.plan.class
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: v.box.name, Name: claimName},
+	claim := &corev1.PersistentVolumeClaim{Namespace: v.box.name, Name: claimName,
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &v.plan.storageClass,
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(min(max(claimBytes, class.MinSize), class.MaxSize))}}}

@@ -29,12 +29,11 @@ func troubled() overview.Cluster {
 		Findings: []finding.Finding{
 			{Level: finding.Stops, About: "node n3", Text: "is not ready; affected volumes: 2", Fix: "bring node n3 back"},
 			{Level: finding.Warns, About: "volume shop/orders", Text: "its snapshot is overdue", Fix: "check the bucket of class replicated"}},
-		Capacity: overview.Capacity{
-			Disks: []overview.Disk{{Node: "n1", Path: "/mnt/nvme0", Used: 210 * gib, Free: 690 * gib, Promised: 520 * gib, Capacity: 880 * gib},
-				{Node: "n2", Path: "/mnt/nvme0", Problem: "almost full", Used: 840 * gib, Free: 60 * gib, Promised: 860 * gib,
-					Capacity: 880 * gib, DaysUntilFull: 2.5},
-				{Node: "n3", Problem: "the node is not ready"}},
-			Teams: []overview.Team{{Namespace: "shop", Volumes: 2, Unhealthy: 2, Size: 120 * gib, Used: 71 * gib, Budget: 500 * gib, Bucket: 48 * gib}}},
+		Disks: []overview.Disk{{Node: "n1", Path: "/mnt/nvme0", Used: 210 * gib, Free: 690 * gib, Promised: 520 * gib, Capacity: 880 * gib},
+			{Node: "n2", Path: "/mnt/nvme0", Problem: "almost full", Used: 840 * gib, Free: 60 * gib, Promised: 860 * gib,
+				Capacity: 880 * gib, DaysUntilFull: 2.5},
+			{Node: "n3", Problem: "the node is not ready"}},
+		Teams: []overview.Team{{Namespace: "shop", Volumes: 2, Unhealthy: 2, Size: 120 * gib, Used: 71 * gib, Budget: 500 * gib, Bucket: 48 * gib}},
 		Volumes: []overview.Volume{
 			{Namespace: "shop", Name: "pvc-1", Claim: "orders", Workload: "StatefulSet/db", Pods: 1, Class: "replicated", State: "Degraded",
 				Copies: "2/3", Size: 100 * gib, Used: 62 * gib, Backup: overview.Backup{State: "Overdue", Late: true, RecoveryPoint: now.Add(-50 * time.Hour)}},

@@ -274,7 +274,7 @@ func format(t *testing.T, m *member) *cachefs.FS {
 	meta.PutEpoch(salt, 1)
 	_, err = rand.Read(salt[8:])
 	require.NoError(t, err)
-	require.NoError(t, g.BeginEpoch(ctx, &record.Record{Header: record.Header{Kind: record.Owner, Name: record.Name{Epoch: 1, Incarnation: 1}},
+	require.NoError(t, g.BeginEpoch(ctx, &record.Record{Kind: record.Owner, Name: record.Name{Epoch: 1, Incarnation: 1},
 		Muts: []record.Mutation{{Key: meta.SaltKey(1), Value: salt}}}))
 	fs, err := cachefs.Open(ctx, cachefs.Config{Log: g, State: g.Store(), Source: g, Keys: m.keys, Epoch: 1, Incarnation: 1, Session: 1, NewSession: true,
 		Size: 1 << 30, Now: time.Now, Logger: slog.Default()}, true)

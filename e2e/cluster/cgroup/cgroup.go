@@ -100,7 +100,7 @@ func vacateRoot() error {
 	if err != nil {
 		return err
 	}
-	for _, pid := range strings.Fields(string(pids)) {
+	for pid := range strings.FieldsSeq(string(pids)) {
 		err := os.WriteFile(filepath.Join(leaf, "cgroup.procs"), []byte(pid), 0)
 		if err != nil && !errors.Is(err, syscall.ESRCH) {
 			return err

@@ -52,7 +52,7 @@ func Mount(t *testing.T, dir string) *Disk {
 	run("mkfs.ext4", "-q", "-b", "4096", "-N", "4096", "-E", "lazy_journal_init=1", file.Name())
 
 	d, root, served := &Disk{&image{file: file}}, &fs.Inode{}, t.TempDir()
-	_, err = fs.Mount(served, root, &fs.Options{MountOptions: fuse.MountOptions{DirectMountStrict: true, MaxWrite: 512 << 10},
+	_, err = fs.Mount(served, root, &fs.Options{DirectMountStrict: true, MaxWrite: 512 << 10,
 		OnAdd: func(ctx context.Context) {
 			root.AddChild("image", root.NewPersistentInode(ctx, d.node, fs.StableAttr{}), false)
 		}})

@@ -69,7 +69,7 @@ func Parse(page, text string) (all Commands) {
 	var section string
 	var block []string
 	fenced, afterBlank := false, true
-	for _, line := range strings.Split(text+"\n", "\n") {
+	for line := range strings.SplitSeq(text+"\n", "\n") {
 		fence := strings.HasPrefix(strings.TrimSpace(line), "```")
 		indented := strings.HasPrefix(line, "    ") && (afterBlank || len(block) > 0)
 		afterBlank = strings.TrimSpace(line) == ""

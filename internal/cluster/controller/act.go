@@ -205,7 +205,7 @@ func (c *controller) record(ctx context.Context, a rules.Action) error {
 	now := metav1.Now()
 	// kubectl describe looks in the default namespace for the events of cluster-scoped objects.
 	namespace := cmp.Or(about.Namespace, metav1.NamespaceDefault)
-	event := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, GenerateName: "remora-"},
+	event := &corev1.Event{Namespace: namespace, GenerateName: "remora-",
 		InvolvedObject: *about, Type: corev1.EventTypeNormal, Reason: a.Reason, Message: plain.Line(a.Message),
 		Count: 1, FirstTimestamp: now, LastTimestamp: now, Source: corev1.EventSource{Component: leaseName}}
 	if a.Warning {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
@@ -38,10 +37,10 @@ func TestEachIsolationAndItsEndAreRecordedOnce(t *testing.T) {
 		log := &eventLog{Client: fake.NewClientBuilder().Build()}
 		c := &controller{cfg: Config{Logger: slog.New(slog.DiscardHandler)}, live: log, metrics: newMetrics(), workers: 1,
 			quiet: map[attempt]time.Time{}}
-		self := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "controller", UID: "controller"}}
+		self := &corev1.Pod{Namespace: "remora-system", Name: "controller", UID: "controller"}
 		isolate := func() { // with a new Decider, as after a handover
 			c.act(t.Context(), rules.New(rules.Defaults()), []rules.Action{
-				{Verb: rules.Notify, Object: self, Event: rules.Event{Warning: true, Reason: rules.ReasonIsolated}}})
+				{Verb: rules.Notify, Object: self, Warning: true, Reason: rules.ReasonIsolated}})
 		}
 
 		c.endIsolation(t.Context(), self)
@@ -67,6 +66,6 @@ func TestEachIsolationAndItsEndAreRecordedOnce(t *testing.T) {
 func TestEventsArePlainText(t *testing.T) {
 	log := &eventLog{Client: fake.NewClientBuilder().Build()}
 	c := &controller{live: log}
-	require.NoError(t, c.record(t.Context(), rules.Action{Object: &corev1.Pod{}, Event: rules.Event{Message: "a\x1b[2J\nb"}}))
+	require.NoError(t, c.record(t.Context(), rules.Action{Object: &corev1.Pod{}, Message: "a\x1b[2J\nb"}))
 	require.Equal(t, `a\u001b[2J b`, log.last)
 }

@@ -84,7 +84,7 @@ func (c *controller) slim(object any) (any, error) {
 	case *corev1.Pod:
 		if o.Namespace != c.cfg.Namespace && o.Annotations[spec.KeyStatus] == "" && !claims.MayLackSidecar(o) &&
 			!spec.LacksSidecar(o) {
-			*o = corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion},
+			*o = corev1.Pod{Namespace: o.Namespace, Name: o.Name, ResourceVersion: o.ResourceVersion,
 				Spec: corev1.PodSpec{NodeName: o.Spec.NodeName}, Status: corev1.PodStatus{Phase: o.Status.Phase}}
 		} else {
 			metav1.SetMetaDataLabel(&o.ObjectMeta, labelRead, "")

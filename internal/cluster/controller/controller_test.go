@@ -61,11 +61,11 @@ func start(t *testing.T) *cluster {
 	require.NoError(t, err)
 	c.rest.QPS = -1
 	c.Client = c.as(rest.ImpersonationConfig{})
-	for _, name := range strings.Fields("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies " +
+	for name := range strings.FieldsSeq("namespace crd-volumes crd-volumeclasses rbac-node rbac-controller policies-copies " +
 		"policies-accounts crd-snapshots crd-reports snapshots") {
 		c.apply("base/" + name)
 	}
-	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+	c.create(&corev1.Namespace{Name: "shop"})
 	c.until("the CRD is served", func() bool { return c.List(t.Context(), &v1alpha1.VolumeObjectList{}) == nil })
 	return c
 }
@@ -138,16 +138,16 @@ func TestTheAPIServerRefuses(t *testing.T) {
 	require.NoError(t, plugin.Create(ctx, entry(health.Contact{Node: "n1"})))
 
 	own := client.NewDryRunClient(c.as(rest.ImpersonationConfig{UserName: accounts + "remora-controller"}))
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "plain"},
+	pod := &corev1.Pod{Namespace: "shop", Name: "plain",
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
 	c.create(pod)
 	c.refuses("may only update or delete injected pods", func() error { return own.Delete(ctx, pod) })
-	require.ErrorContains(t, own.Create(ctx, &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "keys"},
+	require.ErrorContains(t, own.Create(ctx, &rbacv1.RoleBinding{Namespace: "shop", Name: "keys",
 		RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-reader"}}), "and RoleBindings in that namespace")
 
 	// Simulate an outdated CRD that would drop a field.
-	definition := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: "volumes.remora.dev"},
-		TypeMeta: metav1.TypeMeta{APIVersion: "apiextensions.k8s.io/v1", Kind: "CustomResourceDefinition"}}
+	definition := &metav1.PartialObjectMetadata{Name: "volumes.remora.dev",
+		APIVersion: "apiextensions.k8s.io/v1", Kind: "CustomResourceDefinition"}
 	require.NoError(t, c.Patch(ctx, definition, client.RawPatch(types.JSONPatchType, []byte(`[{"op": "remove", "path":
 "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/members/items/properties/filled"}]`))))
 	direct, err := kube.New(c.server.Kubeconfig, "test")
@@ -156,8 +156,8 @@ func TestTheAPIServerRefuses(t *testing.T) {
 }
 
 func entry(c health.Contact) *corev1.ConfigMap {
-	return &corev1.ConfigMap{Data: c.Data(), ObjectMeta: metav1.ObjectMeta{
-		Namespace: "remora-system", Name: health.ContactName(c.Node), Labels: map[string]string{health.LabelContact: ""}}}
+	return &corev1.ConfigMap{Data: c.Data(),
+		Namespace: "remora-system", Name: health.ContactName(c.Node), Labels: map[string]string{health.LabelContact: ""}}
 }
 
 // addNode creates a node whose fake plugin serves its report with a certificate of the given
@@ -175,7 +175,7 @@ func (c *cluster) addNode(name, zone, tenant string, replicas map[string]health.
 	plugin.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{issued.Chain[0].Raw}, PrivateKey: issued.Key}}}
 	plugin.StartTLS()
 	c.t.Cleanup(plugin.Close)
-	c.create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{corev1.LabelTopologyZone: zone}}})
+	c.create(&corev1.Node{Name: name, Labels: map[string]string{corev1.LabelTopologyZone: zone}})
 	c.create(entry(health.Contact{Node: name, Pod: name, Authority: ca.Roots(), Plugin: plugin.Listener.Addr().String()}))
 }
 
@@ -190,7 +190,7 @@ func TestManyNodes(t *testing.T) {
 	}
 	c.addNode("impostor", "d", "shop", nil)
 	for i := range *volumes {
-		o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: fmt.Sprint("data-", i)}}
+		o := &v1alpha1.VolumeObject{Namespace: "shop", Name: fmt.Sprint("data-", i)}
 		v := v1alpha1.Volume{Size: 1 << 30, Replicas: 3}
 		o.Spec.Replicas = 3
 		volume.Acquire(&v, volume.Owner{Pod: o.Name, Node: node(i)}, "disk-0", nil)

@@ -25,7 +25,7 @@ import (
 func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	objects := []client.Object{&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}}}
+	objects := []client.Object{&corev1.Namespace{Name: v1alpha1.KeysNamespace}}
 	objects = append(objects, c.keysBinding("remora-keys-reader", "remora-node"), c.keysBinding("remora-keys-writer", leaseName))
 	for _, o := range objects {
 		if err := client.IgnoreAlreadyExists(c.live.Create(ctx, o)); err != nil {
@@ -42,9 +42,9 @@ func (c *controller) ensureKeysNamespace(ctx context.Context) error {
 // keysBinding grants a ClusterRole in the keys namespace to one of Remora's service accounts.
 func (c *controller) keysBinding(role, account string) *rbacv1.RoleBinding {
 	return &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: c.cfg.Namespace + "-" + account},
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
-		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: c.cfg.Namespace, Name: account}}}
+		Namespace: v1alpha1.KeysNamespace, Name: c.cfg.Namespace + "-" + account,
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
+		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: c.cfg.Namespace, Name: account}}}
 }
 
 // create creates an object. If that fails in the keys namespace, create recreates the namespace for
@@ -73,7 +73,7 @@ func (c *controller) loadIdentity(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	const field = "seed"
-	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret},
+	s := &corev1.Secret{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret,
 		Data: map[string][]byte{field: []byte(rand.Text() + rand.Text())}}
 	err := c.live.Create(ctx, s)
 	if apierrors.IsAlreadyExists(err) {

@@ -115,7 +115,7 @@ func (c *controller) parseTombstones(s *rules.State) {
 func (c *controller) metadata(ctx context.Context, apiVersion, kind, namespace, name string) (metav1.Object, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	o := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: apiVersion, Kind: kind}}
+	o := &metav1.PartialObjectMetadata{APIVersion: apiVersion, Kind: kind}
 	return o, c.live.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, o)
 }
 

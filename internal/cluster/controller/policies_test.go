@@ -33,8 +33,8 @@ func TestServiceAccountsAreConfined(t *testing.T) {
 	for _, name := range []string{"base/controller", "base/rbac-webhook", "overlays/self-signed/rbac", "base/injector/webhooks"} {
 		c.apply(name)
 	}
-	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}})
-	c.create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "writer"},
+	c.create(&corev1.Namespace{Name: v1alpha1.KeysNamespace})
+	c.create(&rbacv1.RoleBinding{Namespace: v1alpha1.KeysNamespace, Name: "writer",
 		RoleRef:  rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-keys-writer"},
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: system, Name: "remora-controller"}}})
 	for name, check := range map[string]func(*cluster){"guards": checkGuards, "images": checkImages,
@@ -87,7 +87,7 @@ func checkGuards(c *cluster) {
 	require.NoError(c.t, create(func(p *corev1.Pod) { // as OpenShift and injectors of agents change it
 		p.Spec.SecurityContext.SELinuxOptions = &corev1.SELinuxOptions{Level: "s0:c1,c2"}
 		p.Spec.InitContainers = []corev1.Container{{Name: "agent", Image: "agent"}}
-		p.Spec.Volumes = []corev1.Volume{{Name: "agent", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
+		p.Spec.Volumes = []corev1.Volume{{Name: "agent", EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 	}))
 
 	withContext := func(s corev1.SecurityContext) func(*corev1.Pod) {
@@ -128,7 +128,7 @@ func checkGuards(c *cluster) {
 	require.NoError(c.t, label(guard, rules.LabelMayGo, "true"))
 	require.ErrorContains(c.t, label(guard, "app.kubernetes.io/name", "remora-webhook"), "guard-pods.remora.dev")
 	require.NoError(c.t, own.Delete(c.t.Context(), guard))
-	plugin := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: system, Name: "remora-node-x"},
+	plugin := &corev1.Pod{Namespace: system, Name: "remora-node-x",
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "node", Image: "remora"}}}}
 	c.create(plugin)
 	require.ErrorContains(c.t, label(plugin, "app.kubernetes.io/name", rules.Guard), "guard-pods.remora.dev")
@@ -142,7 +142,7 @@ func (c *cluster) patch(as client.Client, pod *corev1.Pod, patch string) error {
 func checkImages(c *cluster) {
 	own := c.dryRunAs("remora-controller")
 	injected := func(name string, privileged bool) *corev1.Pod {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Annotations: map[string]string{spec.KeyStatus: "{}"}},
+		pod := &corev1.Pod{Namespace: "shop", Name: name, Annotations: map[string]string{spec.KeyStatus: "{}"},
 			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}},
 				InitContainers: []corev1.Container{{Name: "setup", Image: "app"},
 					{Name: "remora", Image: "remora", SecurityContext: &corev1.SecurityContext{Privileged: &privileged}}}}}
@@ -165,8 +165,8 @@ func checkSecrets(c *cluster) {
 	ctx, key := c.t.Context(), volume.KeySecret("1")
 	secret := func(namespace, name string, kind corev1.SecretType) *corev1.Secret {
 		return &corev1.Secret{Type: kind, Data: map[string][]byte{corev1.TLSCertKey: nil, corev1.TLSPrivateKeyKey: nil},
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name,
-				Annotations: map[string]string{corev1.ServiceAccountNameKey: "remora-node"}}}
+			Namespace: namespace, Name: name,
+			Annotations: map[string]string{corev1.ServiceAccountNameKey: "remora-node"}}
 	}
 	for _, account := range []struct {
 		name             string
@@ -262,7 +262,7 @@ func checkGrants(c *cluster) {
 }
 
 func checkRequests(c *cluster) {
-	c.create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "tenant"},
+	c.create(&rbacv1.RoleBinding{Namespace: "shop", Name: "tenant",
 		RoleRef:  rbacv1.RoleRef{Kind: "ClusterRole", Name: "remora-edit-volumes"},
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}}})
 	tenant, o := client.NewDryRunClient(c.as(rest.ImpersonationConfig{UserName: "tenant"})), volumetest.Ready("own", "n1", "n2", "n3")

@@ -61,19 +61,19 @@ func (p *passes) runReconcilers(ctx context.Context, through Connections) error 
 	datasource.AddLoops(set, p.cached, datasource.Config{Live: p.live, Cached: p.cached, State: set.State, Keys: p.keys,
 		Inventory: peers.Inventory, Record: p.recordEvent, Spans: p.spans, Logger: p.cfg.Logger})
 
-	reverts := &revert.Reconciler{Config: revert.Config{Live: p.live, Cached: p.cached, State: set.State,
-		Inventory: peers.Inventory, Record: p.recordEvent, Spans: p.spans}}
+	reverts := &revert.Reconciler{Live: p.live, Cached: p.cached, State: set.State,
+		Inventory: peers.Inventory, Record: p.recordEvent, Spans: p.spans}
 	loops.Add(set, "revert", loops.FewWorkers, reverts.Reconcile, loops.NewTrigger(set, revert.Pending))
 
 	defer p.metrics.standbys.State.Store(nil)
 	set.Observe(p.metrics.standbys.State.Store)
-	standbys := &standby.Reconciler{Config: standby.Config{Live: p.live, Cached: p.cached, Namespace: p.cfg.Namespace,
+	standbys := &standby.Reconciler{Live: p.live, Cached: p.cached, Namespace: p.cfg.Namespace,
 		State: set.State, Inventory: peers.Inventory, Keys: p.keys, Spans: p.spans,
 		Record: func(ctx context.Context, o rules.Object, e rules.Event) {
 			if p.recordEvent(ctx, o, e); e.Reason == standby.ReasonPromoted { // list the snapshots of the previous site
 				listAgain(o.GetNamespace())
 			}
-		}}}
+		}}
 	loops.Add(set, "standby", loops.ManyWorkers, standbys.Reconcile,
 		loops.NewTrigger(set, standby.Pending), loops.NewTrigger(set, standby.Requested))
 

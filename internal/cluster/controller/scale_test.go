@@ -27,7 +27,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -95,12 +94,12 @@ func TestOverviewAtScale(t *testing.T) {
 func (c *cluster) populate(nodes, volumesPerNode int) *rules.State {
 	name := func(n int) string { return fmt.Sprint("n", n%nodes) }
 	podSpec := corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}
-	self := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "test"}, Spec: podSpec}
-	budget := &policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: rules.Guard}}
+	self := &corev1.Pod{Namespace: "remora-system", Name: "test", Spec: podSpec}
+	budget := &policyv1.PodDisruptionBudget{Namespace: "remora-system", Name: rules.Guard}
 	c.create(budget)
-	c.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.KeysNamespace}})
+	c.create(&corev1.Namespace{Name: v1alpha1.KeysNamespace})
 	seed := []byte(rand.Text())
-	c.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret},
+	c.create(&corev1.Secret{Namespace: v1alpha1.KeysNamespace, Name: delivery.IdentitySecret,
 		Data: map[string][]byte{"seed": seed}})
 	s := &rules.State{Now: time.Now(), Nodes: map[string]rules.Node{}, Self: self.DeepCopy(), GrantKey: delivery.NewIdentity(seed).GrantKey,
 		Budgets: map[string]*policyv1.PodDisruptionBudget{rules.Guard: budget}}
@@ -115,7 +114,7 @@ func (c *cluster) populate(nodes, volumesPerNode int) *rules.State {
 		for i := range o.Status.Members {
 			m := &o.Status.Members[i]
 			m.Replica = volume.NewID()
-			s.Nodes[m.Node].Report.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = health.Replica{Hosted: status.Hosted{State: status.InSync}}
+			s.Nodes[m.Node].Report.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = health.Replica{State: status.InSync}
 		}
 		s.Volumes = append(s.Volumes, o)
 	}
@@ -135,7 +134,7 @@ func (c *cluster) populate(nodes, volumesPerNode int) *rules.State {
 	for node, n := range s.Nodes {
 		all.Go(func() error {
 			c.addNode(node, "zone", health.PluginTenant, n.Report.Replicas)
-			return c.mergePatch(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}}, `{"spec":{"unschedulable":true}}`)
+			return c.mergePatch(&corev1.Node{Name: node}, `{"spec":{"unschedulable":true}}`)
 		})
 	}
 	require.NoError(c.t, all.Wait())

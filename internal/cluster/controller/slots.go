@@ -66,7 +66,7 @@ func (f *slotFinder) lookUp(ctx context.Context, pod *corev1.Pod) foundSlot {
 	if err != nil { // the node plugin makes the same lookup, and reports the error
 		return foundSlot{retryAt: time.Now().Add(slotRetry)}
 	}
-	return foundSlot{PodSlot: rules.PodSlot{Slot: slot, Volumes: volumes}}
+	return foundSlot{Slot: slot, Volumes: volumes}
 }
 
 // pathReader implements spec.Reader.

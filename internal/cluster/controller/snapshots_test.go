@@ -33,12 +33,12 @@ import (
 func TestHooksRequireExecPermission(t *testing.T) {
 	c, ctx := start(t), t.Context()
 	bind := func(role string) {
-		c.create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: role},
+		c.create(&rbacv1.RoleBinding{Namespace: "shop", Name: role,
 			RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: role}, Subjects: []rbacv1.Subject{{Kind: "User", Name: "backup"}}})
 	}
 	bind("remora-edit")
 	user := client.NewDryRunClient(c.as(rest.ImpersonationConfig{UserName: "backup"}))
-	plain := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}}
+	plain := &v1alpha1.Snapshot{Namespace: "shop", Name: "db"}
 	plain.Spec.Volumes = []string{"data-db-0"}
 	hooked := plain.DeepCopy()
 	hooked.Spec.Hooks.After = []v1alpha1.Hook{{Command: []string{"true"}}}

@@ -51,12 +51,12 @@ func TestExamine(t *testing.T) {
 		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
 		s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{volumetest.Ready("db-0", "n1", "n2", "n3")},
 			Nodes: diagnosistest.Healthy().Nodes,
-			Contacts: []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName("n1")},
+			Contacts: []*corev1.ConfigMap{{Name: health.ContactName("n1"),
 				Data: health.Contact{Authority: ca.Roots(), Pod: "plugin-1"}.Data()}},
 			OwnPods: []*corev1.Pod{{Status: ready,
-				ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"}}}},
-			Pods: []*corev1.Pod{{Status: ready, ObjectMeta: metav1.ObjectMeta{Name: "db-0",
-				OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}}}
+				Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"}}},
+			Pods: []*corev1.Pod{{Status: ready, Name: "db-0",
+				OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}}}}
 		change(s)
 		found := Cluster(s, []corev1.Event{{InvolvedObject: corev1.ObjectReference{UID: "db-0"}}},
 			func(*corev1.Pod, string) string { return "newer" })

@@ -189,7 +189,7 @@ func readCSINodes(ctx context.Context, from client.Reader) map[string]*storagev1
 func readKeyNames(ctx context.Context, from client.Reader, system string) map[string]bool {
 	names := map[string]bool{}
 	for _, namespace := range []string{system, v1alpha1.KeysNamespace} {
-		list := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
+		list := metav1.PartialObjectMetadataList{APIVersion: "v1", Kind: "SecretList"}
 		if from.List(ctx, &list, client.InNamespace(namespace), client.HasLabels{volume.LabelKeyNamespace}) != nil {
 			return nil
 		}

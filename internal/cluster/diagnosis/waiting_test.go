@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
@@ -18,7 +17,7 @@ import (
 // isolation.
 func TestReconnectionsAreReadFromRemorasNamespace(t *testing.T) {
 	event := func(namespace, name, reason string) *corev1.Event {
-		return &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Reason: reason}
+		return &corev1.Event{Namespace: namespace, Name: name, Reason: reason}
 	}
 	isolated := event("remora-system", "isolated", rules.ReasonIsolated)
 	from := fake.NewClientBuilder().

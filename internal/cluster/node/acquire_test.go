@@ -33,8 +33,8 @@ func own(apiVersion, kind, name string) func(*corev1.Pod) {
 func (a *fakeAPI) deployment(name string, replicas int32) {
 	yes := true
 	a.put("/apis/apps/v1/namespaces/default/deployments/"+name, appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: &replicas}})
-	a.put("/apis/apps/v1/namespaces/default/replicasets/"+name+"-5d8f", appsv1.ReplicaSet{ObjectMeta: metav1.ObjectMeta{
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "Deployment", Name: name, Controller: &yes}}}})
+	a.put("/apis/apps/v1/namespaces/default/replicasets/"+name+"-5d8f", appsv1.ReplicaSet{
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "Deployment", Name: name, Controller: &yes}}})
 }
 
 // TestSlots checks that a Deployment's pods take over the volumes of deleted pods, and never get a
@@ -104,10 +104,10 @@ func TestNamesOfVolumes(t *testing.T) {
 	r := newRig(t, nil)
 	two, yes := int32(2), true
 	r.api.put("/apis/batch/v1/namespaces/default/jobs/import", batchv1.Job{Spec: batchv1.JobSpec{Parallelism: &two}})
-	r.api.put("/apis/batch/v1/namespaces/default/jobs/nightly-123", batchv1.Job{ObjectMeta: metav1.ObjectMeta{
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "CronJob", Name: "nightly", Controller: &yes}}}})
-	r.api.put("/apis/apps/v1/namespaces/default/replicasets/shop-7b9c5d8f4", appsv1.ReplicaSet{ObjectMeta: metav1.ObjectMeta{
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "argoproj.io/v1alpha1", Kind: "Rollout", Name: "shop", Controller: &yes}}}})
+	r.api.put("/apis/batch/v1/namespaces/default/jobs/nightly-123", batchv1.Job{
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "CronJob", Name: "nightly", Controller: &yes}}})
+	r.api.put("/apis/apps/v1/namespaces/default/replicasets/shop-7b9c5d8f4", appsv1.ReplicaSet{
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "argoproj.io/v1alpha1", Kind: "Rollout", Name: "shop", Controller: &yes}}})
 	indexed := own("batch/v1", "Job", "import")
 	for _, c := range []struct {
 		pod    string
@@ -296,7 +296,7 @@ func TestEngineLocal(t *testing.T) {
 		attributes := map[string]string{"kind": "local", "volume": "data", "class": class, "size": size}
 		p := r.api.pod("default", name, "n1", nil, func(p *corev1.Pod) {
 			p.Spec.InitContainers = nil
-			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}
 		})
 		return p, r.publish(p, "data", attributes)
 	}
@@ -338,8 +338,8 @@ func TestEngineLocalTakesFSGroupAndSize(t *testing.T) {
 		attributes := map[string]string{"kind": "local", "volume": "data", "class": "scratch", "size": size}
 		p := r.api.pod("default", "p", "n1", nil, func(p *corev1.Pod) {
 			p.Spec.InitContainers, p.Spec.SecurityContext = nil, &corev1.PodSecurityContext{FSGroup: group}
-			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-				CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "data",
+				CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}
 		})
 		require.NoError(t, r.publish(p, "data", attributes))
 		return p, filepath.Join(r.target(p, "data"), "file")

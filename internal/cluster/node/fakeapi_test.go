@@ -219,20 +219,20 @@ func (a *fakeAPI) reasons(pod string) []string {
 
 // optIn creates a namespace that has opted in to Remora.
 func (a *fakeAPI) optIn(name string) {
-	a.put("/api/v1/namespaces/"+name, corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"remora.dev/injection": "enabled"}}})
+	a.put("/api/v1/namespaces/"+name, corev1.Namespace{Name: name, Labels: map[string]string{"remora.dev/injection": "enabled"}})
 }
 
 // pod creates an injected pod on a node. If change is not nil, it modifies the pod first.
 func (a *fakeAPI) pod(namespace, name, on string, volumes []string, change func(*corev1.Pod)) *corev1.Pod {
 	always := corev1.ContainerRestartPolicyAlways
 	p := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: types.UID(uuid.NewUUID())},
+		Namespace: namespace, Name: name, UID: types.UID(uuid.NewUUID()),
 		Spec: corev1.PodSpec{NodeName: on, InitContainers: []corev1.Container{{
 			Name: "remora", RestartPolicy: &always, Args: []string{"sidecar", "--mode=node"}}}},
 	}
 	inline := func(name string, attributes map[string]string) {
-		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
-			CSI: &corev1.CSIVolumeSource{Driver: node.Driver, VolumeAttributes: attributes}}})
+		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: name,
+			CSI: &corev1.CSIVolumeSource{Driver: node.Driver, VolumeAttributes: attributes}})
 	}
 	inline("remora-disks", map[string]string{"kind": "disks"})
 	for _, v := range volumes {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -205,9 +206,7 @@ func (r *rig) target(p *corev1.Pod, volume string) string {
 func publishRequest(target string, p *corev1.Pod, attributes map[string]string) *csi.NodePublishVolumeRequest {
 	all := map[string]string{"csi.storage.k8s.io/pod.name": p.Name, "csi.storage.k8s.io/pod.namespace": p.Namespace,
 		"csi.storage.k8s.io/pod.uid": string(p.UID), "csi.storage.k8s.io/ephemeral": "true", "csi.storage.k8s.io/serviceAccount.name": "default"}
-	for k, v := range attributes {
-		all[k] = v
-	}
+	maps.Copy(all, attributes)
 	return &csi.NodePublishVolumeRequest{VolumeId: "csi-" + target, TargetPath: target, VolumeContext: all, VolumeCapability: &csi.VolumeCapability{
 		AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{}}}}
 }

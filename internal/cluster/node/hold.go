@@ -119,8 +119,7 @@ func (n *node) holdPod(ctx context.Context, h Held) (*held, error) {
 			lastErr = err.Error()
 			n.cfg.Logger.Warn("cannot set up the pod's volumes yet, retrying", "pod", h.Pod, "err", err)
 		}
-		var why *refusal
-		if errors.As(err, &why) {
+		if why, ok := errors.AsType[*refusal](err); ok {
 			n.events.podEvent(k.id, true, why.reason, status.Convert(why.err).Message())
 		}
 		if !retry.Wait(ctx) {

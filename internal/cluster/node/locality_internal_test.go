@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/datadisk"
@@ -56,7 +55,7 @@ func TestWhyRemote(t *testing.T) {
 			}
 			ad.disks = &diskDirs{data: datadisk.New(datadisk.Config{Root: t.TempDir(),
 				Measure: func(string) (datadisk.Space, error) { return space, nil }})}
-			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "new"}, Spec: corev1.PodSpec{HostUsers: new(!c.userNamespace)}}
+			pod := &corev1.Pod{UID: "new", Spec: corev1.PodSpec{HostUsers: new(!c.userNamespace)}}
 			why, err := ad.whyRemote(t.Context(), pod, c.volume, spec.Volume{Class: "own", Size: 1 << 30, MayBeRemote: !c.required})
 			require.NoError(t, err)
 			require.Equal(t, c.want == "", why == "", why)

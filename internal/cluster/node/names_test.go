@@ -31,7 +31,7 @@ func TestInvalidNamesAreNeverRequested(t *testing.T) {
 	attributes := map[string]string{"kind": "local", "volume": "scratch", "class": outside, "size": "1048576"}
 	local := r.api.pod("default", "local", "n1", nil, func(p *corev1.Pod) {
 		p.Spec.Volumes = []corev1.Volume{{Name: "scratch",
-			VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: node.Driver, VolumeAttributes: attributes}}}}
+			CSI: &corev1.CSIVolumeSource{Driver: node.Driver, VolumeAttributes: attributes}}}
 	})
 	assert.ErrorContains(t, r.publish(local, "scratch", attributes), why)
 

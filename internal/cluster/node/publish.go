@@ -33,8 +33,7 @@ func (n *node) publishAndReport(ctx context.Context, q request) (*csi.NodePublis
 	began := time.Now()
 	err := n.publish(ctx, p, q)
 	if n.tracePublish(ctx, p, q, began, err); err != nil {
-		var why *refusal
-		if errors.As(err, &why) {
+		if why, ok := errors.AsType[*refusal](err); ok {
 			n.events.podEvent(q.pod, true, why.reason, status.Convert(why.err).Message())
 		}
 		return nil, err

@@ -38,7 +38,7 @@ type boundClaim struct {
 }
 
 func (r *rig) provision(change func(boundClaim)) {
-	c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: uuid.NewUUID()}}
+	c := &corev1.PersistentVolumeClaim{Namespace: "default", Name: "web", UID: uuid.NewUUID()}
 	c.Spec.VolumeName = pvName
 	o := volume.NewObject("default", pvName, "default", 1<<30, 1)
 	o.UID, o.Spec.Claim, o.Labels = uuid.NewUUID(), c.Name, map[string]string{pvc.LabelUID: string(c.UID)}
@@ -55,8 +55,8 @@ func (r *rig) claimPod(name, on string) *corev1.Pod {
 	return r.api.pod("default", name, on, nil, func(p *corev1.Pod) {
 		p.Spec.InitContainers[0].Args = append(p.Spec.InitContainers[0].Args, "--claims")
 		p.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "data"}}}}
-		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: "data", VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "web"}}})
+		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: "data",
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "web"}})
 	})
 }
 
@@ -179,7 +179,7 @@ func TestARolloutGivesAClaimOneWriter(t *testing.T) {
 				r.api.put("/apis/apps/v1/namespaces/default/deployments/"+workload,
 					&appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: &c.replicas}})
 				r.api.put("/apis/apps/v1/namespaces/default/replicasets/"+set,
-					&appsv1.ReplicaSet{ObjectMeta: metav1.ObjectMeta{OwnerReferences: owner("Deployment", workload)}})
+					&appsv1.ReplicaSet{OwnerReferences: owner("Deployment", workload)})
 				p := r.claimPod(set+"-x", "n1")
 				p.Labels, p.OwnerReferences = map[string]string{"pod-template-hash": hash}, owner("ReplicaSet", set)
 				p.Spec.Containers[0].VolumeMounts[0].ReadOnly = readOnly

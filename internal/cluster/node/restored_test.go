@@ -25,7 +25,7 @@ func TestRestoredPodNeverStartsEmpty(t *testing.T) {
 	for age, waits := range map[time.Duration]bool{time.Minute: true, 24 * time.Hour: false} { // later, a scale-up
 		set := fmt.Sprint("set-", waits)
 		r.api.put("/apis/apps/v1/namespaces/default/statefulsets/"+set, metav1.PartialObjectMetadata{
-			ObjectMeta: metav1.ObjectMeta{Labels: restored, CreationTimestamp: metav1.NewTime(time.Now().Add(-age))}})
+			Labels: restored, CreationTimestamp: metav1.NewTime(time.Now().Add(-age))})
 		err := publish(set+"-0", func(p *corev1.Pod) {
 			p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set, Controller: new(true)}}
 		})

@@ -57,7 +57,7 @@ func childrenOf(p *process) (pids []int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.Process.Pid))
 	for _, file := range lists {
 		text, _ := os.ReadFile(file) // the thread may have ended
-		for _, field := range strings.Fields(string(text)) {
+		for field := range strings.FieldsSeq(string(text)) {
 			pid, _ := strconv.Atoi(field)
 			pids = append(pids, pid)
 		}

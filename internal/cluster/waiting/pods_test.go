@@ -166,13 +166,13 @@ func TestPodsOnNodes(t *testing.T) {
 			_, o := admitted(w)
 			o.Status.Phase = v1alpha1.VolumeBootstrapping
 			w.Nodes["n3"].Report.Replicas[health.ReplicaKey(o.ID(), o.Status.Members[2].Replica)] =
-				health.Replica{Hosted: report.Hosted{State: report.Missing}}
+				health.Replica{State: report.Missing}
 		}, db+"the new Volume data-db: the replica on n3 is missing"),
 		when("new volume whose pod's learner is missing", func(w *world) {
 			_, o := admitted(w)
 			o.Status.Phase, o.Status.Members[0].Role = v1alpha1.VolumeBootstrapping, v1alpha1.RoleLearner
 			w.Nodes["n1"].Report.Replicas[health.ReplicaKey(o.ID(), o.Status.Members[0].Replica)] =
-				health.Replica{Hosted: report.Hosted{State: report.Missing}}
+				health.Replica{State: report.Missing}
 		}, db+"the new Volume data-db: the replica on n1 is missing"),
 		when("guest of an owner that fails", func(w *world) {
 			_, o := w.boundClaim()

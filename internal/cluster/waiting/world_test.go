@@ -32,15 +32,15 @@ func newWorld() *world {
 		OwnNamespace: "remora-system", VolumeClasses: spec.BuiltIn(), DefaultClass: spec.ReplicatedClass,
 		Namespaces: map[string]*corev1.Namespace{"shop": {ObjectMeta: metav1.ObjectMeta{Name: "shop",
 			Labels: map[string]string{"remora.dev/injection": "enabled"}}}},
-		StorageClasses: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "remora"}, Provisioner: pvc.Driver}},
+		StorageClasses: []*storagev1.StorageClass{{Name: "remora", Provisioner: pvc.Driver}},
 	}}}
 	for _, node := range []string{"n1", "n2", "n3"} {
 		w.Nodes[node] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Keeper: true, Replicas: map[string]health.Replica{}}}
 		w.CSINodes[node] = &storagev1.CSINode{Spec: storagev1.CSINodeSpec{
 			Drivers: []storagev1.CSINodeDriver{{Name: spec.Domain}, {Name: pvc.Driver}}}}
 		for _, name := range []string{"remora-node", "remora-keeper", "remora-controller", "remora-webhook", rules.Guard} {
-			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: w.OwnNamespace, Name: name + "-" + node,
-				Labels: map[string]string{labelName: name}}, Spec: corev1.PodSpec{NodeName: node}}
+			pod := &corev1.Pod{Namespace: w.OwnNamespace, Name: name + "-" + node,
+				Labels: map[string]string{labelName: name}, Spec: corev1.PodSpec{NodeName: node}}
 			w.OwnPods = append(w.OwnPods, running(pod))
 		}
 	}
@@ -66,7 +66,7 @@ func (w *world) pod(name string) *corev1.Pod {
 	const flag = "--volume=name=data,size=1073741824,class=replicated,replicas=3,sealing=on,trace=every"
 	pod := &corev1.Pod{ObjectMeta: w.meta(name), Status: corev1.PodStatus{Phase: corev1.PodPending}, Spec: corev1.PodSpec{
 		NodeName: "n1", InitContainers: []corev1.Container{{Name: "remora", Args: []string{flag}}},
-		Volumes: []corev1.Volume{{Name: "remora-disks", VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: spec.Domain}}}}}}
+		Volumes: []corev1.Volume{{Name: "remora-disks", CSI: &corev1.CSIVolumeSource{Driver: spec.Domain}}}}}
 	pod.Annotations[spec.KeyStatus] = `{"volumes":["data"]}`
 	w.Pods = append(w.Pods, pod)
 	return sidecar(pod, waitingFor("PodInitializing"))
@@ -78,7 +78,7 @@ func (w *world) claimPod(name, claim string) *corev1.Pod {
 	pod.Annotations[spec.KeyStatus], pod.Spec.InitContainers[0].Args = "{}", nil
 	pod.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "data"}}}}
 	pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: "data",
-		VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}})
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}})
 	return pod
 }
 
@@ -109,7 +109,7 @@ func (w *world) volume(pod string, nodes ...string) *v1alpha1.VolumeObject {
 	o.Finalizers = []string{v1alpha1.FinalizerData}
 	for _, node := range nodes {
 		w.Nodes[node].Report.Replicas[health.ReplicaKey(o.ID(), volumetest.Replica(node))] =
-			health.Replica{Hosted: status.Hosted{State: status.InSync}}
+			health.Replica{State: status.InSync}
 	}
 	w.Volumes = append(w.Volumes, o)
 	return o
@@ -144,7 +144,7 @@ func (w *world) clone(namespace string) *v1alpha1.VolumeObject {
 
 // warn adds a warning of Remora about an object.
 func (w *world) warn(o metav1.Object, name, message string) *corev1.Event {
-	e := &corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: o.GetNamespace()},
+	e := &corev1.Event{Namespace: o.GetNamespace(),
 		Reason: name, Message: message, LastTimestamp: *w.ago(time.Second), Source: corev1.EventSource{Component: "remora-node"},
 		InvolvedObject: corev1.ObjectReference{Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID()}}
 	w.Warnings = append(w.Warnings, e)

@@ -7,13 +7,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/replication/recordlog"
 )
 
 func TestARequestedCheckpointDoesNotWaitForLaterEntries(t *testing.T) {
 	a := New(Config{Delay: time.Hour})
-	enqueue := func(index record.Index) { a.Enqueue([]recordlog.Item{{Entry: store.Entry{Index: index}}}) }
+	enqueue := func(index record.Index) { a.Enqueue([]recordlog.Item{{Index: index}}) }
 	enqueue(1)
 	enqueue(2)
 	require.False(t, a.requestIsOverdue(1), "nothing is requested")

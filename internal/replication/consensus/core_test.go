@@ -78,7 +78,7 @@ func TestStream(t *testing.T) {
 		owner := ids[seed%4] // a voter or the learner, depending on the seed
 		const records = 60
 		next := 0
-		for n := 0; n < 400_000; n++ {
+		for range 400_000 {
 			if next < records && c.rng.IntN(200) == 0 {
 				e := Entry{record.Change, record.Name{Epoch: 1, Incarnation: 1, Seq: record.Seq(next)}}
 				if next == 0 {
@@ -356,7 +356,7 @@ func TestNoDelayInJointConsensus(t *testing.T) {
 // follower that hosts the owner, which waits for it.
 func TestRemoteOwnerGetsCommitIndexImmediately(t *testing.T) {
 	c := leading(t)
-	for s := record.Seq(0); s < 10; s++ {
+	for s := range record.Seq(10) {
 		e := Entry{record.Change, record.Name{Epoch: 1, Incarnation: 1, Seq: s}}
 		if s == 0 {
 			e.Kind = record.Owner

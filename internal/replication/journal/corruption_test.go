@@ -57,7 +57,7 @@ func TestBitFlips(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for seq := uint64(1); seq <= 2; seq++ {
 		b := fileBytes(t, fs, seq)
-		for off := 0; off < len(b); off++ {
+		for off := range b {
 			if isRepetitive(&o, frames, o.base(seq)+LSN(off)) && rng.IntN(16) > 0 {
 				continue
 			}

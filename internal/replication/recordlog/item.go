@@ -85,7 +85,7 @@ func received(payloads []wire.Payload, frame *sharedbuf.Buffer, unopened bool) [
 	items := make([]Item, len(payloads))
 	for i, p := range payloads {
 		p.Record.Buffer = frame
-		items[i] = Item{Entry: store.Entry{Record: p.Record}, sealed: p.Sealed, unopened: unopened,
+		items[i] = Item{Record: p.Record, sealed: p.Sealed, unopened: unopened,
 			size: len(p.Sealed) + p.Record.DataBytes()}
 	}
 	return items

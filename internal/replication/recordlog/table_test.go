@@ -9,15 +9,14 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/replication/consensus"
 	"github.com/remora-storage/remora/internal/replication/journal"
 )
 
 // putRecord puts a record of 100 bytes into a table.
 func putRecord(t *table, seq record.Seq, lsn journal.LSN) *Item {
-	r := &record.Record{Header: record.Header{Kind: record.Change, Name: record.Name{Epoch: 1, Seq: seq}}}
-	return t.put(&Item{Entry: store.Entry{Record: r}, lsn: lsn, size: 100})
+	r := &record.Record{Kind: record.Change, Name: record.Name{Epoch: 1, Seq: seq}}
+	return t.put(&Item{Record: r, lsn: lsn, size: 100})
 }
 
 func entryOf(it *Item) []pb.Entry {
@@ -46,7 +45,7 @@ func TestRecordInTheLogTwice(t *testing.T) {
 	tab := new(newTable())
 	it := putRecord(tab, 1, 7)
 	it.Index = 5
-	tab.markApplied(&Item{Entry: store.Entry{Index: 3, Record: it.Record}})
+	tab.markApplied(&Item{Index: 3, Record: it.Record})
 	tab.dropApplied(entryOf(it), 3)
 	require.EqualValues(t, 7, tab.neededFrom(0, 99))
 

@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
-	"github.com/remora-storage/remora/cachefs/store"
 	"github.com/remora-storage/remora/internal/replication/consensus"
 	"github.com/remora-storage/remora/internal/replication/journal"
 	"github.com/remora-storage/remora/internal/replication/local"
@@ -73,7 +72,7 @@ func (w *writer) sealAndWrite(r *record.Record) (*Item, error) {
 	if err != nil {
 		return nil, fmt.Errorf("seal record %v: %w", r.Name, err)
 	}
-	it := &Item{Entry: store.Entry{Record: r}, sealed: sealed, size: size}
+	it := &Item{Record: r, sealed: sealed, size: size}
 	return it, w.writePayload(it)
 }
 

@@ -125,8 +125,8 @@ func (p *payload) open(keys *seal.Keys) (e Entry, err error) {
 
 func (p *payload) unopened() (Entry, error) {
 	head, err := record.DecodeHeader(p.body)
-	r := &record.Record{Header: record.Header{Kind: head.Kind, Name: head.Name}}
-	return Entry{Entry: store.Entry{Record: r}, LSN: p.lsn, Unopened: len(p.body)}, err
+	r := &record.Record{Kind: head.Kind, Name: head.Name}
+	return Entry{Record: r, LSN: p.lsn, Unopened: len(p.body)}, err
 }
 
 // StoreEntries converts entries to the type that the store applies.

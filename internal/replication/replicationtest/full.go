@@ -108,7 +108,7 @@ func (h *History) Watch(t testing.TB, fs *faultfs.FS, seed uint64, most int) (ve
 	fs.Watch(col.hooks())
 	return func() *Found {
 		fs.Watch(nil)
-		r := &crashes{Crashes: Crashes{Seed: seed, Tuning: h.tuning}, t: t, h: h, found: &Found{Histories: 1}}
+		r := &crashes{Seed: seed, Tuning: h.tuning, t: t, h: h, found: &Found{Histories: 1}}
 		r.verifyAll(0, col.images)
 		r.found.Nonces = h.Nonces()
 		return r.found

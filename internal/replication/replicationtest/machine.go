@@ -184,7 +184,7 @@ func (m *Machine) Start(format bool) {
 	salt := make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(salt, m.epoch)
 	_, _ = random.Read(salt[8:])
-	require.NoError(m.t, m.group.BeginEpoch(m.t.Context(), &record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+	require.NoError(m.t, m.group.BeginEpoch(m.t.Context(), &record.Record{Kind: record.Owner, Name: name,
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}))
 	m.vol, err = cachefs.Open(m.t.Context(), cachefs.Config{Log: m.group, State: m.group.Store(), Keys: keys, Epoch: name.Epoch, Incarnation: name.Incarnation,
 		Session: session, NewSession: true, Size: 1 << 30, Now: time.Now, Logger: logger}, format)

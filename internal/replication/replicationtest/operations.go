@@ -55,8 +55,8 @@ func (h *History) ino(path string) meta.Ino {
 }
 
 func split(path string) (dir, name string) {
-	i := strings.LastIndexByte(path, '/')
-	return path[:i], path[i+1:]
+	dir, name, _ = strings.CutLast(path, "/")
+	return dir, name
 }
 
 func pick[T any](r *rand.Rand, s []T) T { return s[r.IntN(len(s))] }

@@ -32,11 +32,10 @@ type RemoteError struct {
 func (e *RemoteError) Error() string { return fmt.Sprintf("peer %s: %s", e.Addr, e.Text) }
 
 func code(err error) uint32 {
-	var coded interface {
-		error
+	if coded, ok := errors.AsType[interface {
 		Code() uint32
-	}
-	if errors.As(err, &coded) {
+		error
+	}](err); ok {
 		return coded.Code()
 	}
 	return 0
@@ -234,8 +233,7 @@ func (a *responseReader) next() error {
 // broken counts protocol errors. If the context was canceled, it returns the context's cause
 // instead of the resulting read error.
 func (a *responseReader) broken(err error) error {
-	var bad *garbage
-	if errors.As(err, &bad) {
+	if bad, ok := errors.AsType[*garbage](err); ok {
 		a.t.count.garbage.add(bad.reason)
 	}
 	if a.ctx.Err() != nil {

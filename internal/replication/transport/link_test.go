@@ -456,7 +456,7 @@ func TestCloseLeaksNoGoroutines(t *testing.T) {
 	eventually(t, "goroutines", func() bool {
 		dump := make([]byte, 1<<20)
 		dump = dump[:runtime.Stack(dump, true)]
-		for _, g := range bytes.Split(dump, []byte("\n\n")) {
+		for g := range bytes.SplitSeq(dump, []byte("\n\n")) {
 			if bytes.Contains(g, []byte("transport.(*")) && !bytes.Contains(g, []byte("TestCloseLeaksNoGoroutines")) {
 				return false
 			}

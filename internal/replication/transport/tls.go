@@ -102,8 +102,7 @@ func (t *Transport) verifyChain(c *conn, roots *x509.CertPool, usage x509.ExtKey
 		return "", &refusal{"expired", fmt.Errorf("the peer's certificate is expired or not yet valid: %w; "+
 			"its issuer must be running, and node clocks must agree", err)}
 	}
-	var unknown x509.UnknownAuthorityError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return "", &refusal{"unknown_authority", fmt.Errorf("the peer's certificate is signed by an untrusted CA: %w", err)}
 	}
 	return "", &refusal{"certificate", err}

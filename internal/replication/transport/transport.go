@@ -58,8 +58,7 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 		if t.closed {
 			return false
 		}
-		t.wg.Add(1)
-		go func() { defer t.wg.Done(); f(ctx) }()
+		t.wg.Go(func() { f(ctx) })
 		return true
 	}
 	if listener != nil {

@@ -179,7 +179,7 @@ func unopened(e consensus.Entry, b []byte) (Payload, error) {
 	if err == nil {
 		err = checkName(&h, e)
 	}
-	return Payload{&record.Record{Header: record.Header{Kind: e.Kind, Name: e.Name}}, b}, err
+	return Payload{&record.Record{Kind: e.Kind, Name: e.Name}, b}, err
 }
 
 func checkName(h *record.Header, announced consensus.Entry) error {

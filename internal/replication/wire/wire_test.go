@@ -38,7 +38,7 @@ func appendOf(t testing.TB, records, blocks int) (*pb.Message, source) {
 	m, s := &pb.Message{Type: pb.MsgApp, From: 1, To: 2, Term: 3, Index: 10, LogTerm: 2}, source{}
 	for i := range records {
 		name := record.Name{Epoch: 4, Incarnation: 5, Seq: record.Seq(i + 1)}
-		r := &record.Record{Header: record.Header{Kind: record.Change, Name: name}}
+		r := &record.Record{Kind: record.Change, Name: name}
 		r.Ops = []record.BlockOp{{Kind: record.WriteBlocks, Blob: 6, Count: uint32(blocks), Fresh: true,
 			Data: bytes.Repeat([]byte{byte(i)}, blocks*record.BlockSize), Seals: make([]record.Seal, blocks)}}
 		sealed, err := r.AppendMeta(nil, nil)

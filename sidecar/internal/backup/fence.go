@@ -19,7 +19,7 @@ const standbyHeartbeat = 10 * time.Second
 
 // writerOf returns the identity with which the processes that serve a volume update its catalog.
 func writerOf(o *v1alpha1.Volume) catalogue.Writer {
-	return catalogue.Writer{SiteID: pack.SiteID{Token: o.Group}}
+	return catalogue.Writer{Token: o.Group}
 }
 
 // Admit implements cachefs.Log.

@@ -23,7 +23,7 @@ func heapBytes() int {
 // putListing caches the listing of a directory with n files, in pages of 100.
 func putListing(c *cache, dir meta.Ino, n uint64) {
 	for after := uint64(0); after < n; after += 100 {
-		reply := Reply{Result: Result{End: after+100 >= n}, grants: []cachefs.Attr{{Ino: dir}}}
+		reply := Reply{End: after+100 >= n, grants: []cachefs.Attr{{Ino: dir}}}
 		for i := after + 1; i <= min(after+100, n); i++ {
 			reply.Data = appendEntry(reply.Data, meta.CookieEntry{Cookie: i, Ino: dir + meta.Ino(i), Name: fmt.Sprint("file-", i)})
 			reply.grants = append(reply.grants, cachefs.Attr{Ino: dir + meta.Ino(i)})
@@ -35,7 +35,7 @@ func putListing(c *cache, dir meta.Ino, n uint64) {
 func TestCacheStaysWithinItsLimit(t *testing.T) {
 	longtest.Skip(t)
 	missing := func(c *cache, dir meta.Ino, i int) {
-		c.put(new(lookup(dir, fmt.Sprint("missing-", i))), &Reply{Result: Result{Errno: uint32(syscall.ENOENT)}, grants: []cachefs.Attr{{Ino: dir}}}, 0)
+		c.put(new(lookup(dir, fmt.Sprint("missing-", i))), &Reply{Errno: uint32(syscall.ENOENT), grants: []cachefs.Attr{{Ino: dir}}}, 0)
 	}
 	for name, flood := range map[string]func(*cache){
 		"a million entries": func(c *cache) { putListing(c, meta.Root, 1_000_000) },

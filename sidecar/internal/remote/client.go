@@ -301,7 +301,7 @@ func (c *Client) noteFailure(err error) {
 
 // attach identifies the mount on a new connection.
 func (c *Client) attach(l *link, isNew bool) error {
-	r := &Request{Args: Args{Op: opAttach, Offset: c.cfg.Session, GID: c.cfg.FSGroup.GID}, Name: string(c.cfg.FSGroup.Policy)}
+	r := &Request{Op: opAttach, Offset: c.cfg.Session, GID: c.cfg.FSGroup.GID, Name: string(c.cfg.FSGroup.Policy)}
 	if isNew {
 		r.Flags = attachNew
 	}

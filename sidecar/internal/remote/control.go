@@ -90,7 +90,7 @@ func (c *Client) Covers(a *cachefs.Attr) bool { return c.covers(a, kernelCacheLi
 func (c *Client) Granted(a *cachefs.Attr) bool { return c.covers(a, 0) }
 
 func (c *Client) covers(a *cachefs.Attr, further time.Duration) bool {
-	l := c.cachingLink(&Request{Args: Args{Op: OpGetAttr}})
+	l := c.cachingLink(&Request{Op: OpGetAttr})
 	return l != nil && l.cache.Load().covers(a, further)
 }
 

@@ -40,7 +40,7 @@ func (t *turn) is(ino meta.Ino, cl *cachefs.Client, u cachefs.Use) bool {
 func (d *directoryTurns) begin(ino meta.Ino, cl *cachefs.Client, u cachefs.Use) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := turn{FileUse: cachefs.FileUse{Use: u, Client: cl}, ino: ino}
+	next := turn{Use: u, Client: cl, ino: ino}
 	if i := slices.IndexFunc(d.turns, func(t turn) bool { return t.is(ino, cl, u) }); i >= 0 {
 		next.changed, d.turns = d.turns[i].changed, slices.Delete(d.turns, i, i+1)
 	} else if len(d.turns) == maxTurns {

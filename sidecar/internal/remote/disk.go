@@ -57,11 +57,11 @@ func (d *Disk) ReadFor(c *cachefs.Caller, off uint64, dst []byte) (int, error) {
 }
 
 func (d *Disk) WriteFor(c *cachefs.Caller, off uint64, data []byte) error {
-	return d.change(c, &Request{Args: Args{Op: OpWrite, Ino: d.ino, Offset: off}, Data: data})
+	return d.change(c, &Request{Op: OpWrite, Ino: d.ino, Offset: off, Data: data})
 }
 
 func (d *Disk) DiscardFor(c *cachefs.Caller, off, n uint64) error {
-	return d.change(c, &Request{Args: Args{Op: OpFallocate, Ino: d.ino, Mode: cachefs.FallocPunchHole, Offset: off, Length: n}})
+	return d.change(c, &Request{Op: OpFallocate, Ino: d.ino, Mode: cachefs.FallocPunchHole, Offset: off, Length: n})
 }
 
 // change forwards a write or a discard. That of a sole client may be executed twice. On a shared disk, a

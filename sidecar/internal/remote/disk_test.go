@@ -12,7 +12,7 @@ import (
 // withSharedDisk runs a test with two pods and a disk of three bytes.
 func withSharedDisk(t *testing.T, test func(t *testing.T, a, b *pod)) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
-		require.NoError(t, a.do(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("old")}).Err())
+		require.NoError(t, a.do(Request{Op: OpWrite, Ino: file, Data: []byte("old")}).Err())
 		a.w.owner().kill()
 		a.w.disk = file
 		a.w.takeOver()

@@ -34,10 +34,10 @@ func TestPausedChangesBlockNoRead(t *testing.T) {
 		var writes sync.WaitGroup
 		for range 2 * window / minCost {
 			writes.Go(func() {
-				assert.NoError(t, a.do(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("x")}).Err())
+				assert.NoError(t, a.do(Request{Op: OpWrite, Ino: file, Data: []byte("x")}).Err())
 			})
 		}
-		read := Request{Args: Args{Op: OpRead, Ino: file, Length: MaxData}}
+		read := Request{Op: OpRead, Ino: file, Length: MaxData}
 		for range 2 {
 			time.Sleep(5 * time.Second)
 			assert.Empty(t, a.do(read).Data)
@@ -65,14 +65,14 @@ func TestClosedFenceKeepsTheOwner(t *testing.T) {
 		a := w.addPod("a")
 		file := a.create("file", syscall.S_IFREG)
 		a.create("deleted", syscall.S_IFREG)
-		require.ErrorIs(t, a.do(Request{Args: Args{Op: OpUnlink, Ino: meta.Root}, Name: "deleted"}).Err(), syscall.EIO)
-		require.ErrorIs(t, a.do(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("x")}).Err(), syscall.EIO)
+		require.ErrorIs(t, a.do(Request{Op: OpUnlink, Ino: meta.Root, Name: "deleted"}).Err(), syscall.EIO)
+		require.ErrorIs(t, a.do(Request{Op: OpWrite, Ino: file, Data: []byte("x")}).Err(), syscall.EIO)
 
 		w.setStanding(a.name, Unlisted)
 		time.Sleep(time.Minute)
 		require.NoError(t, w.owner().server.ctx.Err())
 		require.Empty(t, w.owner().server.cfg.FS.Orphans())
-		reply := w.addPod("b").do(Request{Args: Args{Op: OpRead, Ino: file, Length: 1}})
+		reply := w.addPod("b").do(Request{Op: OpRead, Ino: file, Length: 1})
 		require.NoError(t, reply.Err())
 		require.Empty(t, reply.Data)
 	})

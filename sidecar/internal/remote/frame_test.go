@@ -25,10 +25,9 @@ func (b *buffer) Write(parts ...[]byte) error {
 func (b *buffer) Close() error { return nil }
 
 func sampleRequest() *Request {
-	return &Request{Name: "a", ToName: "bc", Data: []byte("data"), delivered: []uint64{19}, Args: Args{
+	return &Request{Name: "a", ToName: "bc", Data: []byte("data"), delivered: []uint64{19},
 		Op: OpRename, Unique: 2, UID: 3, GID: 4, Ino: 5, ToIno: 6, Offset: 7, ToOffset: 8, Length: 9, Flags: 10, Mode: 11,
-		Umask: 12, Rdev: 13, Lock: cachefs.Lock{Start: 14, End: 15, Owner: 16, Handle: 17, PID: 18, Type: cachefs.WriteLock, Flock: true},
-	}}
+		Umask: 12, Rdev: 13, Lock: cachefs.Lock{Start: 14, End: 15, Owner: 16, Handle: 17, PID: 18, Type: cachefs.WriteLock, Flock: true}}
 }
 
 func framed(t *testing.T, r *Request) []byte {

@@ -18,7 +18,7 @@ func (w *world) exhaustBudget(p *pod, file meta.Ino) {
 	all := w.owner().server.budget
 	if all.TryAcquire(budget) {
 		time.AfterFunc(budgetTime, func() { all.Release(budget) })
-		w.running.Go(func() { _, _ = p.try(Request{Args: Args{Op: OpRead, Ino: file, Length: MaxData}}) })
+		w.running.Go(func() { _, _ = p.try(Request{Op: OpRead, Ino: file, Length: MaxData}) })
 	}
 }
 
@@ -41,7 +41,7 @@ func (p *pod) hold(file meta.Ino) {
 // timeToAppend returns how long a change of a file takes.
 func (p *pod) timeToAppend(file meta.Ino) time.Duration {
 	began := time.Now()
-	require.NoError(p.w.t, p.do(Request{Args: Args{Op: OpWrite, Ino: file, Flags: WriteAppend}, Data: []byte("x")}).Err())
+	require.NoError(p.w.t, p.do(Request{Op: OpWrite, Ino: file, Flags: WriteAppend, Data: []byte("x")}).Err())
 	return time.Since(began)
 }
 
@@ -51,16 +51,16 @@ func TestRepeatedCallsNeedNoRequests(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
 		dir := a.create("dir", syscall.S_IFDIR)
 		for i := range 3 {
-			a.do(Request{Args: Args{Op: OpCreate, Ino: dir, Mode: syscall.S_IFREG}, Name: strconv.Itoa(i)})
+			a.do(Request{Op: OpCreate, Ino: dir, Mode: syscall.S_IFREG, Name: strconv.Itoa(i)})
 		}
 		calls := []Request{lookup(meta.Root, "file"), lookup(meta.Root, "missing"), readDir(dir, 0),
-			{Args: Args{Op: OpGetXattr, Ino: file}, Name: "user.a"}, {Args: Args{Op: OpListXattr, Ino: file}}}
+			{Op: OpGetXattr, Ino: file, Name: "user.a"}, {Op: OpListXattr, Ino: file}}
 		require.Equal(t, len(calls), b.requests(calls...))
 		require.Zero(t, b.requests(getAttr(file), lookup(dir, "1"), lookup(dir, "3"), readDir(dir, 3)), "the replies have covered these")
 		time.Sleep(time.Hour)
 		require.Zero(t, b.requests(calls...), "one renewal revives the cache")
 
-		a.do(Request{Args: Args{Op: OpUnlink, Ino: dir}, Name: "0"})
+		a.do(Request{Op: OpUnlink, Ino: dir, Name: "0"})
 		require.Zero(t, b.requests(lookup(dir, "1")), "a change of a directory leaves its other entries cached")
 		require.Equal(t, 2, b.requests(lookup(dir, "0"), lookup(dir, "0")), "a directory that is changing is not granted")
 		time.Sleep(time.Second)
@@ -209,7 +209,7 @@ func TestAFailedControlConnectionIsReplaced(t *testing.T) {
 
 func TestCreateOpensAnExistingFile(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
-		open := &Request{Args: Args{Op: OpCreate, Unique: 1001, Ino: meta.Root, Mode: syscall.S_IFREG, Flags: CreateOrWrite | CreateOrTruncate}, Name: "file"}
+		open := &Request{Op: OpCreate, Unique: 1001, Ino: meta.Root, Mode: syscall.S_IFREG, Flags: CreateOrWrite | CreateOrTruncate, Name: "file"}
 		for _, size := range []uint64{0, 1} { // the second is a retry, which must not truncate
 			a.timeToAppend(file)
 			reply, err := b.client.Load().Do(open)

@@ -115,7 +115,7 @@ func (n *topology) longestPause(d time.Duration, pods ...*pod) (longest time.Dur
 			for ; ctx.Err() == nil; time.Sleep(time.Second) {
 				began, done := time.Now(), make(chan struct{})
 				go func() {
-					for _, r := range []Request{{Args: Args{Op: OpWrite, Ino: n.file}, Data: make([]byte, 800)}, {Args: Args{Op: OpRead, Ino: n.file, Length: 800}}} {
+					for _, r := range []Request{{Op: OpWrite, Ino: n.file, Data: make([]byte, 800)}, {Op: OpRead, Ino: n.file, Length: 800}} {
 						if reply, err := p.try(r); err != nil || reply.Errno != 0 {
 							return
 						}

@@ -183,7 +183,7 @@ func (k *call) recallEntry(saved []byte) error {
 	}
 	err := k.returnEntry(func() (cachefs.Attr, error) { return k.fs.Attr(ino) })
 	if errors.Is(err, syscall.ESTALE) && k.Op != OpLink {
-		return k.returnAttr(cachefs.Attr{Ino: ino, Inode: meta.Inode{Mode: k.Mode, UID: k.UID, GID: k.GID}}, nil)
+		return k.returnAttr(cachefs.Attr{Ino: ino, Mode: k.Mode, UID: k.UID, GID: k.GID}, nil)
 	}
 	return err
 }

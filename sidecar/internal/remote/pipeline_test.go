@@ -31,7 +31,7 @@ func TestPipelineKeepsItsOrder(t *testing.T) {
 				defer waiting.Wait()
 				for token := range byte(250) {
 					want = append(want, token)
-					r := &Request{Args: Args{Op: OpWrite, Unique: p.unique.Add(2), Ino: file, Flags: WriteAppend}, Data: []byte{token}}
+					r := &Request{Op: OpWrite, Unique: p.unique.Add(2), Ino: file, Flags: WriteAppend, Data: []byte{token}}
 					w, err := client.StartWrite(r)
 					if !assert.NoError(t, err) {
 						return
@@ -50,7 +50,7 @@ func TestPipelineKeepsItsOrder(t *testing.T) {
 				}
 				p.connection((*pipeEnd).reset)
 			}
-			got := p.do(Request{Args: Args{Op: OpRead, Ino: file, Length: MaxData}}).Data
+			got := p.do(Request{Op: OpRead, Ino: file, Length: MaxData}).Data
 			require.Equal(t, want, got, "seed %d: an append was lost or repeated, or is out of order", seed)
 		})
 	}

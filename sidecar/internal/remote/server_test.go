@@ -42,7 +42,7 @@ func TestReconnectingDuringACommitKeepsTheOwner(t *testing.T) {
 		p := w.addPod("a")
 		created := make(chan error, 1)
 		go func() {
-			reply, err := p.try(Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG}, Name: "file"})
+			reply, err := p.try(Request{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG, Name: "file"})
 			created <- errors.Join(err, reply.Err())
 		}()
 		time.Sleep(600 * time.Millisecond) // the request was admitted, and is not yet accepted
@@ -61,7 +61,7 @@ func TestPartitionedLockHolder(t *testing.T) {
 		a.cutOff()
 		written, locked := make(chan error), make(chan error)
 		go func() {
-			_, err := a.try(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("late")})
+			_, err := a.try(Request{Op: OpWrite, Ino: file, Data: []byte("late")})
 			written <- err
 		}()
 		time.Sleep(time.Minute)
@@ -72,7 +72,7 @@ func TestPartitionedLockHolder(t *testing.T) {
 		require.NoError(t, <-locked)
 		a.unreachable.Store(false)
 		require.ErrorIs(t, <-written, ErrFenced)
-		require.Empty(t, b.do(Request{Args: Args{Op: OpRead, Ino: file, Length: 10}}).Data)
+		require.Empty(t, b.do(Request{Op: OpRead, Ino: file, Length: 10}).Data)
 		require.InDelta(t, 1, testutil.ToFloat64(a.w.metrics.fenced), 0)
 	})
 }
@@ -84,8 +84,8 @@ func TestLostClientWithoutLocksResumes(t *testing.T) {
 		time.Sleep(lostGrace - time.Second)
 		a.w.setStanding(a.name, Listed)
 		time.Sleep(2 * time.Second)
-		require.NoError(t, a.do(Request{Args: Args{Op: OpGetAttr, Ino: file}}).Err())
-		_, err := b.try(Request{Args: Args{Op: OpGetAttr, Ino: file}})
+		require.NoError(t, a.do(Request{Op: OpGetAttr, Ino: file}).Err())
+		_, err := b.try(Request{Op: OpGetAttr, Ino: file})
 		require.ErrorIs(t, err, ErrFenced)
 	})
 }
@@ -152,9 +152,9 @@ func TestUnlinkedFileStaysWhileInUse(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
 		all := func(inos []meta.Ino) []meta.Ino { return inos }
 		a.client.Load().OnOrphans(all)
-		require.NoError(t, b.do(Request{Args: Args{Op: OpLookup, Ino: meta.Root}, Name: "file"}).Err())
-		require.NoError(t, a.do(Request{Args: Args{Op: OpUnlink, Ino: meta.Root}, Name: "file"}).Err())
-		stat := Request{Args: Args{Op: OpGetAttr, Ino: file}}
+		require.NoError(t, b.do(Request{Op: OpLookup, Ino: meta.Root, Name: "file"}).Err())
+		require.NoError(t, a.do(Request{Op: OpUnlink, Ino: meta.Root, Name: "file"}).Err())
+		stat := Request{Op: OpGetAttr, Ino: file}
 		for range 2 {
 			time.Sleep(time.Minute)
 			require.NoError(t, b.do(stat).Err())
@@ -170,7 +170,7 @@ func TestUnlinkedFileStaysWhileInUse(t *testing.T) {
 func TestInvalidNames(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, _ *pod, _ meta.Ino) {
 		for _, name := range []string{"", ".", "..", "a/b", "a\x00"} {
-			r := Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG}, Name: name}
+			r := Request{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFREG, Name: name}
 			require.ErrorIs(t, a.do(r).Err(), syscall.EINVAL, "%q", name)
 		}
 	})
@@ -179,7 +179,7 @@ func TestInvalidNames(t *testing.T) {
 // TestStalledClientsReturnTheirBudget has more clients stop in the middle of a large write than the budget allows.
 func TestStalledClientsReturnTheirBudget(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
-		r := Request{Args: Args{Op: OpWrite, Ino: file}}
+		r := Request{Op: OpWrite, Ino: file}
 		header := le.AppendUint64(append([]byte(magic), version, byte(kindRequest), 0, 0), 1)
 		header = le.AppendUint32(le.AppendUint32(le.AppendUint32(header, uint32(len(r.appendHead(nil)))), MaxData), 0)
 		for i := range budget / MaxData {
@@ -189,7 +189,7 @@ func TestStalledClientsReturnTheirBudget(t *testing.T) {
 		began := time.Now()
 		a.create("small requests do not wait", syscall.S_IFREG)
 		require.Less(t, time.Since(began), time.Second)
-		require.NoError(t, a.do(Request{Args: Args{Op: OpRead, Ino: file, Length: MaxData}}).Err())
+		require.NoError(t, a.do(Request{Op: OpRead, Ino: file, Length: MaxData}).Err())
 		require.InDelta(t, budgetTime-time.Second, time.Since(began), float64(time.Second))
 	})
 }
@@ -197,11 +197,11 @@ func TestStalledClientsReturnTheirBudget(t *testing.T) {
 // A result of 0 would look like the end of the source.
 func TestARepeatedCopyReturnsItsSize(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
-		a.do(Request{Args: Args{Op: OpWrite, Ino: file}, Data: []byte("data")})
+		a.do(Request{Op: OpWrite, Ino: file, Data: []byte("data")})
 		to := a.create("copy", syscall.S_IFREG)
 		for length, want := range map[uint64]uint64{3: 3, 4: 4, 1 << 30: 4} {
 			for range 2 {
-				reply, err := a.client.Load().Do(&Request{Args: Args{Op: OpCopyRange, Unique: 100 * length, Ino: file, ToIno: to, Length: length}})
+				reply, err := a.client.Load().Do(&Request{Op: OpCopyRange, Unique: 100 * length, Ino: file, ToIno: to, Length: length})
 				require.NoError(t, err)
 				require.Equal(t, want, reply.Value)
 			}

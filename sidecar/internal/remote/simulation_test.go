@@ -135,7 +135,7 @@ func (s *simulation) act(p *pod, process uint64) {
 func (s *simulation) change(p *pod) {
 	name, to := s.intN(3), s.intN(3)
 	named := func(op Op) Request {
-		return Request{Args: Args{Op: op, Ino: s.names, ToIno: s.names, Mode: syscall.S_IFREG}, Name: strconv.Itoa(name), ToName: strconv.Itoa(to)}
+		return Request{Op: op, Ino: s.names, ToIno: s.names, Mode: syscall.S_IFREG, Name: strconv.Itoa(name), ToName: strconv.Itoa(to)}
 	}
 	switch s.intN(8) {
 	case 0:
@@ -145,16 +145,16 @@ func (s *simulation) change(p *pod) {
 	case 2:
 		s.record(p, renameStep{name, to}, named(OpRename))
 	case 3:
-		s.record(p, linkStep{s.linked, name}, Request{Args: Args{Op: OpLink, Ino: s.linked, ToIno: s.names}, Name: strconv.Itoa(name)})
+		s.record(p, linkStep{s.linked, name}, Request{Op: OpLink, Ino: s.linked, ToIno: s.names, Name: strconv.Itoa(name)})
 	case 4:
 		s.moveDirectory(p)
 	case 5:
 		staged := fmt.Sprint("staged", s.clock.Add(1))
-		dir := p.do(Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFDIR}, Name: staged}).Ino
-		s.record(p, replaceSiteStep{dir}, Request{Args: Args{Op: OpRename, Ino: meta.Root, ToIno: meta.Root}, Name: staged, ToName: "site"})
+		dir := p.do(Request{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFDIR, Name: staged}).Ino
+		s.record(p, replaceSiteStep{dir}, Request{Op: OpRename, Ino: meta.Root, ToIno: meta.Root, Name: staged, ToName: "site"})
 	default:
 		token := le.AppendUint16(nil, uint16(s.tokens.Add(1)))
-		s.record(p, appendStep{}, Request{Args: Args{Op: OpWrite, Ino: s.log, Flags: WriteAppend}, Data: token})
+		s.record(p, appendStep{}, Request{Op: OpWrite, Ino: s.log, Flags: WriteAppend, Data: token})
 	}
 }
 
@@ -182,7 +182,7 @@ func (s *simulation) moveDirectory(p *pod) {
 	if s.intN(2) == 0 {
 		move.from, move.to = move.to, move.from
 	}
-	s.record(p, move, Request{Args: Args{Op: OpRename, Ino: s.dirs[move.from], ToIno: s.dirs[move.to]}, Name: name, ToName: name})
+	s.record(p, move, Request{Op: OpRename, Ino: s.dirs[move.from], ToIno: s.dirs[move.to], Name: name, ToName: name})
 }
 
 func (s *simulation) lockAndUnlock(p *pod, process uint64) {
@@ -198,7 +198,7 @@ func (s *simulation) check(seed uint64) {
 	require.True(s.t, porcupine.CheckOperations(model, s.history), "seed %d: the history is not linearizable", seed)
 	s.owner().kill()
 	s.takeOver()
-	data := s.addPod("reader").do(Request{Args: Args{Op: OpRead, Ino: s.log, Length: MaxData}}).Data
+	data := s.addPod("reader").do(Request{Op: OpRead, Ino: s.log, Length: MaxData}).Data
 	var want, got []uint16
 	for token := range s.tokens.Load() {
 		want = append(want, uint16(token+1))

@@ -18,7 +18,7 @@ const (
 	mkdirUnique  = 2
 )
 
-var mkdir = Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFDIR | 0o777}, Name: "dir"}
+var mkdir = Request{Op: OpCreate, Ino: meta.Root, Mode: syscall.S_IFDIR | 0o777, Name: "dir"}
 
 // afterLocalOwner runs a test with a volume whose local owner has left an open, unlinked file and an
 // undelivered response to mkdir. Two keepers have owned the volume since.
@@ -62,7 +62,7 @@ func TestAContinuedMountKeepsItsResponsesAndFiles(t *testing.T) {
 		p := w.mount("a", localSession, Continued, false)
 		require.NoError(t, p.do(mkdir).Err(), "the resent request")
 		require.ErrorIs(t, p.do(mkdir).Err(), syscall.EEXIST)
-		require.NoError(t, p.do(Request{Args: Args{Op: OpLink, Ino: open, ToIno: meta.Root}, Name: "linked"}).Err())
+		require.NoError(t, p.do(Request{Op: OpLink, Ino: open, ToIno: meta.Root, Name: "linked"}).Err())
 	})
 }
 
@@ -78,14 +78,14 @@ func TestAnotherMountInheritsNothing(t *testing.T) {
 		require.ErrorIs(t, p.do(mkdir).Err(), syscall.EEXIST, "a request with the same ID")
 		NewMount(p.client.Load()).AskKernel(func(meta.Ino) bool { return false })
 		time.Sleep(time.Minute)
-		require.ErrorIs(t, p.do(Request{Args: Args{Op: OpGetAttr, Ino: open}}).Err(), syscall.ESTALE)
+		require.ErrorIs(t, p.do(Request{Op: OpGetAttr, Ino: open}).Err(), syscall.ESTALE)
 	})
 }
 
 func TestAGuestTakesOverTheSoleClient(t *testing.T) {
 	afterLocalOwner(t, func(t *testing.T, w *world, _ meta.Ino) {
 		first := w.mount("a", localSession, Continued, false)
-		first.do(Request{Args: Args{Op: OpStatfs}})
+		first.do(Request{Op: OpStatfs})
 		guest := w.mount("guest", localSession, Unlisted, false)
 		w.setStanding("a", Unlisted)
 		time.Sleep(listingTimeout / 2)

@@ -72,7 +72,7 @@ func TestSimulationOfOpenFiles(t *testing.T) {
 					s.injectFault()
 				}
 				token := le.AppendUint16(nil, uint16(s.tokens.Add(1)))
-				s.record(s.pods[2], appendStep{}, Request{Args: Args{Op: OpWrite, Ino: s.log, Flags: WriteAppend}, Data: token})
+				s.record(s.pods[2], appendStep{}, Request{Op: OpWrite, Ino: s.log, Flags: WriteAppend, Data: token})
 			}
 			stop.Store(true)
 			readers.Wait()
@@ -82,15 +82,15 @@ func TestSimulationOfOpenFiles(t *testing.T) {
 }
 
 func useRequest(ino meta.Ino, u cachefs.Use, handle uint64) Request {
-	return Request{Args: Args{Op: OpSetLock, Ino: ino, Lock: u.Lock(handle)}}
+	return Request{Op: OpSetLock, Ino: ino, Lock: u.Lock(handle)}
 }
 
 func release(ino meta.Ino, handle uint64) Request {
-	return Request{Args: Args{Op: OpRelease, Ino: ino, Lock: cachefs.Lock{Handle: handle}}}
+	return Request{Op: OpRelease, Ino: ino, Lock: cachefs.Lock{Handle: handle}}
 }
 
 func write(ino meta.Ino, flags uint32, at uint64, data ...byte) Request {
-	return Request{Args: Args{Op: OpWrite, Ino: ino, Flags: flags, Offset: at, Lock: cachefs.Lock{Handle: 2}}, Data: data}
+	return Request{Op: OpWrite, Ino: ino, Flags: flags, Offset: at, Lock: cachefs.Lock{Handle: 2}, Data: data}
 }
 
 // countInPage increments the pod's byte of a page, through a map if it gets one, and otherwise with writes. It returns
@@ -99,7 +99,7 @@ func (s *simulation) countInPage(p *pod, at uint64) (saved byte) {
 	for handle := uint64(2); handle <= 40; handle += 2 {
 		var page []byte
 		if s.intN(3) > 0 && p.do(useRequest(s.linked, cachefs.UseMappable, handle)).Errno == 0 {
-			page = p.do(Request{Args: Args{Op: OpRead, Ino: s.linked, Length: 3}}).Data
+			page = p.do(Request{Op: OpRead, Ino: s.linked, Length: 3}).Data
 			assert.Equal(s.t, saved, page[at], "an acknowledged byte was lost")
 		}
 		for range s.intN(4) {
@@ -143,7 +143,7 @@ func TestSimulationOfMaps(t *testing.T) {
 			}
 			s.owner().kill()
 			s.takeOver()
-			got := s.addPod("reader").do(Request{Args: Args{Op: OpRead, Ino: s.linked, Length: 3}}).Data
+			got := s.addPod("reader").do(Request{Op: OpRead, Ino: s.linked, Length: 3}).Data
 			require.Equal(t, saved, got, "seed %d: an acknowledged byte was lost", seed)
 			require.NotContains(t, saved, byte(0))
 		})
@@ -152,14 +152,14 @@ func TestSimulationOfMaps(t *testing.T) {
 
 func TestAClosedLockIsFree(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, file meta.Ino) {
-		flock := Request{Args: Args{Op: OpSetLock, Ino: file, Lock: cachefs.Lock{Type: cachefs.WriteLock, Flock: true, Owner: 1, Handle: 2}}}
+		flock := Request{Op: OpSetLock, Ino: file, Lock: cachefs.Lock{Type: cachefs.WriteLock, Flock: true, Owner: 1, Handle: 2}}
 		require.Zero(t, a.do(flock).Errno)
 		time.Sleep(closeTime)
 		began := time.Now()
 		require.ErrorIs(t, b.do(flock).Err(), syscall.EAGAIN)
 		require.Less(t, time.Since(began), promptly)
 
-		a.do(Request{Args: Args{Op: OpFlush, Ino: file, Lock: cachefs.Lock{Owner: 9, Handle: 2}}})
+		a.do(Request{Op: OpFlush, Ino: file, Lock: cachefs.Lock{Owner: 9, Handle: 2}})
 		var kernel sync.WaitGroup
 		defer kernel.Wait()
 		kernel.Go(func() {
@@ -181,7 +181,7 @@ func TestASplitAppendStaysWholeAcrossOwners(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		a.do(write(file, WriteAppend, 0, 'A'))
 		other.Wait()
-		require.Equal(t, "aAb", string(a.do(Request{Args: Args{Op: OpRead, Ino: file, Length: 9}}).Data))
+		require.Equal(t, "aAb", string(a.do(Request{Op: OpRead, Ino: file, Length: 9}).Data))
 	})
 }
 

@@ -35,7 +35,7 @@ func (v View) change(c *cachefs.Caller, q *Request) (Reply, error) {
 }
 
 func request(op Op, ino meta.Ino, name string) *Request {
-	return &Request{Args: Args{Op: op, Ino: ino}, Name: name}
+	return &Request{Op: op, Ino: ino, Name: name}
 }
 
 func attrOf(reply Reply, err error) (cachefs.Attr, error) { return *reply.Attr(), err }
@@ -67,7 +67,7 @@ func (v View) Attr(ino meta.Ino) (cachefs.Attr, error) {
 }
 
 func (v View) SetAttr(c *cachefs.Caller, ino meta.Ino, s cachefs.SetAttr) (cachefs.Attr, error) {
-	return attrOf(v.change(c, &Request{Args: Args{Op: OpSetAttr, Ino: ino}, Data: EncodeSetAttr(s)}))
+	return attrOf(v.change(c, &Request{Op: OpSetAttr, Ino: ino, Data: EncodeSetAttr(s)}))
 }
 
 func (v View) Lookup(parent meta.Ino, name string) (cachefs.Attr, error) {
@@ -105,7 +105,7 @@ func (v View) Tmpfile(c *cachefs.Caller, parent meta.Ino, n cachefs.Node) (cache
 }
 
 func (v View) Link(c *cachefs.Caller, ino, parent meta.Ino, name string) (cachefs.Attr, error) {
-	return attrOf(v.change(c, &Request{Args: Args{Op: OpLink, Ino: ino, ToIno: parent}, Name: name}))
+	return attrOf(v.change(c, &Request{Op: OpLink, Ino: ino, ToIno: parent, Name: name}))
 }
 
 func (v View) Unlink(c *cachefs.Caller, parent meta.Ino, name string) error {
@@ -117,7 +117,7 @@ func (v View) Rmdir(c *cachefs.Caller, parent meta.Ino, name string) error {
 }
 
 func (v View) Rename(c *cachefs.Caller, parent meta.Ino, name string, to meta.Ino, toName string, flags uint32) error {
-	return errorOf(v.change(c, &Request{Args: Args{Op: OpRename, Ino: parent, ToIno: to, Flags: flags}, Name: name, ToName: toName}))
+	return errorOf(v.change(c, &Request{Op: OpRename, Ino: parent, ToIno: to, Flags: flags, Name: name, ToName: toName}))
 }
 
 // NextCookie returns the highest cookie if the Client is closed, which makes the listing fail anyway.
@@ -140,7 +140,7 @@ func (v View) ReadDirAttr(ino meta.Ino, after uint64, visit func(meta.CookieEntr
 // list asks for a little more than a page of entries first, which is all that most kernels want.
 func (v View) list(ino meta.Ino, after uint64, flags uint32, visit func(meta.CookieEntry, *cachefs.Attr) bool) error {
 	for length := uint64(5 << 10); ; length = minCost {
-		reply, err := v.query(&Request{Args: Args{Op: OpReadDir, Ino: ino, Offset: after, Length: length, Flags: flags}})
+		reply, err := v.query(&Request{Op: OpReadDir, Ino: ino, Offset: after, Length: length, Flags: flags})
 		if err != nil {
 			return err
 		}
@@ -163,12 +163,12 @@ func (v View) list(ino meta.Ino, after uint64, flags uint32, visit func(meta.Coo
 }
 
 func (v View) Read(_ *cachefs.Caller, ino meta.Ino, off uint64, dst []byte) (int, error) {
-	reply, err := v.query(&Request{Args: Args{Op: OpRead, Ino: ino, Offset: off, Length: uint64(len(dst))}, Into: dst})
+	reply, err := v.query(&Request{Op: OpRead, Ino: ino, Offset: off, Length: uint64(len(dst)), Into: dst})
 	return min(len(reply.Data), len(dst)), err
 }
 
 func (v View) Write(c *cachefs.Caller, ino meta.Ino, off uint64, data []byte, killSuidgid bool) (int, error) {
-	q := &Request{Args: Args{Op: OpWrite, Ino: ino, Offset: off}, Data: data}
+	q := &Request{Op: OpWrite, Ino: ino, Offset: off, Data: data}
 	if killSuidgid {
 		q.Flags |= WriteKillSetID
 	}
@@ -188,7 +188,7 @@ func (v View) Write(c *cachefs.Caller, ino meta.Ino, off uint64, data []byte, ki
 
 // Fallocate executes a resent request again while KeepZero applies, as its caller expects.
 func (v View) Fallocate(c *cachefs.Caller, ino meta.Ino, mode uint32, off, n uint64) error {
-	q := &Request{Args: Args{Op: OpFallocate, Ino: ino, Mode: mode, Offset: off, Length: n}}
+	q := &Request{Op: OpFallocate, Ino: ino, Mode: mode, Offset: off, Length: n}
 	if !v.keepsZero(ino) {
 		return errorOf(v.change(c, q))
 	}
@@ -198,19 +198,19 @@ func (v View) Fallocate(c *cachefs.Caller, ino meta.Ino, mode uint32, off, n uin
 }
 
 func (v View) CopyRange(c *cachefs.Caller, from meta.Ino, off uint64, to meta.Ino, toOff, n uint64) (int, error) {
-	reply, err := v.change(c, &Request{Args: Args{Op: OpCopyRange, Ino: from, Offset: off, ToIno: to, ToOffset: toOff, Length: n,
-		Flags: uint32(c.PageSize)}})
+	reply, err := v.change(c, &Request{Op: OpCopyRange, Ino: from, Offset: off, ToIno: to, ToOffset: toOff, Length: n,
+		Flags: uint32(c.PageSize)})
 	return int(reply.Value), err
 }
 
 func (v View) Seek(ino meta.Ino, off uint64, whence uint32) (uint64, error) {
-	reply, err := v.query(&Request{Args: Args{Op: OpSeek, Ino: ino, Offset: off, Flags: whence}})
+	reply, err := v.query(&Request{Op: OpSeek, Ino: ino, Offset: off, Flags: whence})
 	return reply.Value, err
 }
 
 // Unseen returns an empty range after an error, which the call of Seek then reports.
 func (v View) Unseen(ino meta.Ino, off uint64, whence uint32) (from, to uint64) {
-	reply, _ := v.query(&Request{Args: Args{Op: opUnseen, Ino: ino, Offset: off, Flags: whence}})
+	reply, _ := v.query(&Request{Op: opUnseen, Ino: ino, Offset: off, Flags: whence})
 	return reply.Value, reply.Limit
 }
 
@@ -223,7 +223,7 @@ func (v View) Mapped(ino meta.Ino) (from, to uint64) {
 }
 
 func (v View) CompareCached(ino meta.Ino, off uint64, cached []byte) {
-	_, _ = v.query(&Request{Args: Args{Op: opCompareCached, Ino: ino, Offset: off}, Data: cached}) // only affects timestamps
+	_, _ = v.query(&Request{Op: opCompareCached, Ino: ino, Offset: off, Data: cached}) // only affects timestamps
 }
 
 // Usage is like cachefs.FS.Statfs, but can fail.
@@ -245,7 +245,7 @@ func (v View) ListXattr(ino meta.Ino) ([]string, error) {
 }
 
 func (v View) SetXattr(c *cachefs.Caller, ino meta.Ino, name string, value []byte, flags uint32) error {
-	return errorOf(v.change(c, &Request{Args: Args{Op: OpSetXattr, Ino: ino, Flags: flags}, Name: name, Data: value}))
+	return errorOf(v.change(c, &Request{Op: OpSetXattr, Ino: ino, Flags: flags, Name: name, Data: value}))
 }
 
 func (v View) RemoveXattr(c *cachefs.Caller, ino meta.Ino, name string) error {

@@ -261,24 +261,24 @@ func (p *pod) do(r Request) *Reply {
 }
 
 func (p *pod) create(name string, kind uint32) meta.Ino {
-	reply := p.do(Request{Args: Args{Op: OpCreate, Ino: meta.Root, Mode: kind | 0o777}, Name: name})
+	reply := p.do(Request{Op: OpCreate, Ino: meta.Root, Mode: kind | 0o777, Name: name})
 	require.NoError(p.w.t, reply.Err())
 	return reply.Ino
 }
 
 // lockRequest locks or unlocks one byte.
 func lockRequest(op Op, ino meta.Ino, kind cachefs.LockType, owner, at uint64) Request {
-	return Request{Args: Args{Op: op, Ino: ino, Lock: cachefs.Lock{Type: kind, Owner: owner, Start: at, End: at}}}
+	return Request{Op: op, Ino: ino, Lock: cachefs.Lock{Type: kind, Owner: owner, Start: at, End: at}}
 }
 
 func lookup(dir meta.Ino, name string) Request {
-	return Request{Args: Args{Op: OpLookup, Ino: dir}, Name: name}
+	return Request{Op: OpLookup, Ino: dir, Name: name}
 }
 
-func getAttr(ino meta.Ino) Request { return Request{Args: Args{Op: OpGetAttr, Ino: ino}} }
+func getAttr(ino meta.Ino) Request { return Request{Op: OpGetAttr, Ino: ino} }
 
 func readDir(dir meta.Ino, after uint64) Request {
-	return Request{Args: Args{Op: OpReadDir, Ino: dir, Offset: after, Length: 4096}}
+	return Request{Op: OpReadDir, Ino: dir, Offset: after, Length: 4096}
 }
 
 // count returns a metric of the world's volume.

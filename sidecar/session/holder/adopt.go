@@ -124,7 +124,7 @@ func checkConnection(fd int, connection uint32) error {
 	if err != nil {
 		return fmt.Errorf("offer: %w", err)
 	}
-	for _, line := range strings.Split(string(info), "\n") {
+	for line := range strings.SplitSeq(string(info), "\n") {
 		number, ok := strings.CutPrefix(line, "fuse_connection:")
 		if ok && strings.TrimSpace(number) != strconv.FormatUint(uint64(connection), 10) {
 			return fmt.Errorf("offer: the descriptor belongs to FUSE connection %s, not %d",

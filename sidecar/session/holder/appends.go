@@ -77,7 +77,7 @@ func (p *appendProbe) run(path string) (erases bool, err error) {
 	store := struct {
 		fuse.NotifyStoreOut
 		Data byte
-	}{NotifyStoreOut: fuse.NotifyStoreOut{Nodeid: fuse.FUSE_ROOT_ID, Size: 1}}
+	}{Nodeid: fuse.FUSE_ROOT_ID, Size: 1}
 	if err := writeMessage(p.connection, 0, notifyStore, store); err != nil {
 		return false, fmt.Errorf("fill the cached page: %w", err)
 	}

@@ -176,9 +176,8 @@ func (p location) bad(why string) error { return fmt.Errorf("bucket %v: %s; %s",
 // provider returns the credentials provider, which is queried again when the credentials expire.
 func (c Config) provider() credentials.Provider {
 	if c.AccessKey != "" || c.SecretKey != "" {
-		return &credentials.Static{Value: credentials.Value{
-			AccessKeyID: c.AccessKey, SecretAccessKey: c.SecretKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4,
-		}}
+		return &credentials.Static{
+			AccessKeyID: c.AccessKey, SecretAccessKey: c.SecretKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4}
 	}
 	return &fileCredentials{credentials.FileAWSCredentials{Filename: c.CredentialsFile, Profile: cmp.Or(c.Profile, "default")}}
 }

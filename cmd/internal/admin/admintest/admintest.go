@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/rest"
 	clienttesting "k8s.io/client-go/testing"
@@ -58,10 +57,10 @@ func Cluster(t *testing.T, disconnected chan<- bool) (*rest.Config, client.Clien
 	class := &unstructured.Unstructured{Object: map[string]any{"apiVersion": "remora.dev/v1alpha1", "kind": "VolumeClass",
 		"metadata": map[string]any{"name": "archive"}, "spec": map[string]any{"evictAfter": "1h"}}}
 	objects := []client.Object{class,
-		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "claim", UID: "db"}}}
+		&corev1.PersistentVolumeClaim{Namespace: "shop", Name: "claim", UID: "db"}}
 	for pod, class := range map[string]string{"db": "archive", "denied": "archive", "old": "plain", "gone": "plain"} {
-		o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-" + pod,
-			Labels: map[string]string{pvc.LabelUID: pod}}}
+		o := &v1alpha1.VolumeObject{Namespace: "shop", Name: "data-" + pod,
+			Labels: map[string]string{pvc.LabelUID: pod}}
 		o.Spec.Class, o.Status.OwnerPod = class, pod
 		objects = append(objects, o)
 	}

@@ -20,7 +20,7 @@ import (
 
 // AllowBlock adds namespaces to spec.blockNamespaces of a class. A built-in class gets an object first.
 func AllowBlock(ctx context.Context, c *admin.Cluster, name string, namespaces []string) error {
-	if _, problems := spec.NewClass(name, v1alpha1.VolumeClassSpec{ClusterPolicy: v1alpha1.ClusterPolicy{BlockNamespaces: namespaces}}); len(problems) > 0 {
+	if _, problems := spec.NewClass(name, v1alpha1.VolumeClassSpec{BlockNamespaces: namespaces}); len(problems) > 0 {
 		return problems[0]
 	}
 	class := &unstructured.Unstructured{}

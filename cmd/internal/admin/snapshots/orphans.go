@@ -67,7 +67,7 @@ func omissionsOf(namespace string, r *orphans.Response) error {
 func OrphanedSnapshots(ctx context.Context, c *admin.Cluster, volumeName string, asJSON bool) error {
 	var names []string
 	for _, kind := range []string{"SecretList", "ConfigMapList"} {
-		list := metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: kind}}
+		list := metav1.PartialObjectMetadataList{APIVersion: "v1", Kind: kind}
 		if err := c.Objects.List(ctx, &list, client.InNamespace(v1alpha1.KeysNamespace), client.HasLabels{volume.LabelKeyNamespace}); err != nil {
 			return fmt.Errorf("find deleted namespaces: %w", err)
 		}
@@ -119,7 +119,7 @@ func listOrphans(ctx context.Context, c *admin.Cluster, namespaces []string, vol
 
 // orphanedSnapshot returns the object that a snapshot would have if its namespace existed.
 func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: s.Name},
+	o := &v1alpha1.Snapshot{Namespace: namespace, Name: s.Name,
 		Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Time: metav1.NewTime(s.Time), Consistency: s.Consistency,
 			Class: s.Class, Message: "the namespace was deleted"}}
 	if s.Schedule != "" {

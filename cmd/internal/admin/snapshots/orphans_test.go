@@ -33,8 +33,8 @@ func (c respondingClient) Create(ctx context.Context, o client.Object, options .
 
 func TestShowASnapshotOfADeletedNamespace(t *testing.T) {
 	var out strings.Builder
-	response := &orphans.Response{Snapshots: []orphans.Snapshot{{Class: "replicated", Group: inventory.Group{
-		Name: "monday", Members: []inventory.Member{{Volume: "data", Number: 5, Bytes: 1 << 29}}}}}}
+	response := &orphans.Response{Snapshots: []orphans.Snapshot{{Class: "replicated",
+		Name: "monday", Members: []inventory.Member{{Volume: "data", Number: 5, Bytes: 1 << 29}}}}}
 	c := tieredCluster(t, &out, nil)
 	c.Namespace, c.Objects = "former-shop", respondingClient{c.Objects, response}
 

@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -56,7 +55,7 @@ const inheritTimeout = 30 * time.Second
 
 // inherit grants the namespace the snapshots of its predecessors, and waits until the source is listed.
 func inherit(ctx context.Context, c *admin.Cluster, reference string) error {
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.Namespace}}
+	namespace := &corev1.Namespace{Name: c.Namespace}
 	if err := c.Annotate(ctx, namespace, v1alpha1.AnnotationInheritSnapshots, "true"); err != nil {
 		return fmt.Errorf("--inherit needs an existing namespace, and the permission to annotate it: %w", err)
 	}
@@ -126,8 +125,8 @@ func restore(ctx context.Context, c *admin.Cluster, r RestoreRequest) error {
 
 func createRestoredClaim(ctx context.Context, c *admin.Cluster, name, class string, size int64, source restoreSource) error {
 	err := c.Objects.Create(ctx, &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name,
-			Annotations: map[string]string{spec.Domain + "/" + spec.AttrFrom: source.from}},
+		Namespace: c.Namespace, Name: name,
+		Annotations: map[string]string{spec.Domain + "/" + spec.AttrFrom: source.from},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, AccessModes: source.accessModes, VolumeMode: source.volumeMode,
 			Resources: corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}})
 	if apierrors.IsAlreadyExists(err) {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -60,7 +59,7 @@ func snapshotSpecOf(o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
 
 // CreateSnapshot creates a Snapshot object and waits up to wait until the snapshot is stored.
 func CreateSnapshot(ctx context.Context, c *admin.Cluster, name string, s v1alpha1.SnapshotSpec, wait time.Duration) error {
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}, Spec: s}
+	o := &v1alpha1.Snapshot{Namespace: c.Namespace, Name: name, Spec: s}
 	if err := c.Objects.Create(ctx, o); apierrors.IsAlreadyExists(err) {
 		return nameIsTaken(ctx, c, o)
 	} else if err != nil {
@@ -218,7 +217,7 @@ func DeleteSnapshot(ctx context.Context, c *admin.Cluster, name string) error {
 	if c.NamespaceIsDeleted(ctx) {
 		return deleteOrphan(ctx, c, name)
 	}
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: name}}
+	o := &v1alpha1.Snapshot{Namespace: c.Namespace, Name: name}
 	if strings.Contains(name, "@") {
 		found, err := findSnapshot(ctx, c, name)
 		if err != nil {

@@ -25,19 +25,19 @@ import (
 // claim of the same name, and "both" includes a second volume.
 func snapshotCluster(t *testing.T, out io.Writer) *admin.Cluster {
 	c, class := tieredCluster(t, out, nil), "fast"
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pvc-a", UID: "id",
-		Labels: map[string]string{pvc.LabelUID: "a"}}}
+	o := &v1alpha1.VolumeObject{Namespace: "shop", Name: "pvc-a", UID: "id",
+		Labels: map[string]string{pvc.LabelUID: "a"}}
 	o.Spec.Claim, o.Spec.Size = "a", 1<<30
-	objects := []client.Object{o, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
-		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: class}, Provisioner: pvc.Driver},
-		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "a"},
+	objects := []client.Object{o, &corev1.Namespace{Name: "shop"},
+		&storagev1.StorageClass{Name: class, Provisioner: pvc.Driver},
+		&corev1.PersistentVolumeClaim{Namespace: "shop", Name: "a", UID: "a",
 			Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class}}}
 	for name, members := range map[string][]v1alpha1.SnapshotVolume{
 		"earlier": {{Name: "a", ID: "old", Number: 1}},
 		"single":  {{Name: "a", ID: "id", Number: 1}},
 		"both":    {{Name: "a", ID: "id", Number: 2, Bytes: 1 << 29}, {Name: "b", ID: "other", Number: 1}},
 	} {
-		objects = append(objects, &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
+		objects = append(objects, &v1alpha1.Snapshot{Namespace: "shop", Name: name,
 			Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Volumes: members}})
 	}
 	for _, o := range objects {
@@ -180,8 +180,8 @@ func tieredCluster(t *testing.T, out io.Writer, disconnected chan<- bool) *admin
 
 func TestTheLatestOfSeveralDeletedVolumesIsRefused(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
-	require.NoError(t, c.Objects.Delete(t.Context(), &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pvc-a"}}))
-	require.NoError(t, c.Objects.Delete(t.Context(), &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a"}}))
+	require.NoError(t, c.Objects.Delete(t.Context(), &v1alpha1.VolumeObject{Namespace: "shop", Name: "pvc-a"}))
+	require.NoError(t, c.Objects.Delete(t.Context(), &corev1.PersistentVolumeClaim{Namespace: "shop", Name: "a"}))
 	r := RestoreRequest{From: "a@latest", To: "copy", Size: "1Gi", StorageClass: "fast"}
 	err := Restore(t.Context(), c, r)
 	require.ErrorIs(t, err, errAmbiguousSnapshot)

@@ -146,6 +146,6 @@ func TestCheck(t *testing.T) {
 		answers["/apis/apps/v1/namespaces/remora-system/deployments/remora-webhook"] = `{"spec":{"template":{"spec":{"containers":[{"args":["webhook","--mode=privileged"]}]}}},"status":{"replicas":2,"readyReplicas":2}}`
 		require.Empty(t, check(t, answers))
 	})
-	_, err := Check(t.Context(), &rest.Config{TLSClientConfig: rest.TLSClientConfig{CAFile: "/not/there"}})
+	_, err := Check(t.Context(), &rest.Config{CAFile: "/not/there"})
 	require.ErrorContains(t, err, "/not/there")
 }

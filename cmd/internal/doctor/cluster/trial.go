@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cmd/internal/doctor"
 	"github.com/remora-storage/remora/webhook"
@@ -85,9 +84,9 @@ func isSidecar(c corev1.Container) bool { return c.Name == webhook.ContainerName
 
 func trialPod() corev1.Pod {
 	return corev1.Pod{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
-		ObjectMeta: metav1.ObjectMeta{Name: "remora-doctor",
-			Annotations: map[string]string{spec.KeyVolumes: "data", "data.remora.dev/size": "1Gi"}},
+		APIVersion: "v1", Kind: "Pod",
+		Name:        "remora-doctor",
+		Annotations: map[string]string{spec.KeyVolumes: "data", "data.remora.dev/size": "1Gi"},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{
 			Name: "app", Image: "app", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
 			SecurityContext: &corev1.SecurityContext{

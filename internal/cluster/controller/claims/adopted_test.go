@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
@@ -20,7 +19,7 @@ func (w *world) loseEtcd() *v1alpha1.VolumeObject {
 	w.Volumes, w.PVs, w.Claims, w.Namespaces["shop"].Name = nil, nil, nil, "shop"
 	list, err := json.Marshal([]volume.Stranded{{Namespace: "shop", Name: o.Name, ID: o.ID(), Claim: "data"}})
 	require.NoError(w.t, err)
-	w.Contacts = []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName("n1")},
+	w.Contacts = []*corev1.ConfigMap{{Name: health.ContactName("n1"),
 		Data: health.Contact{Stranded: string(list)}.Data()}}
 	return o
 }
@@ -55,8 +54,8 @@ func TestAnAbandonedVolumeBlocksNoClaim(t *testing.T) {
 
 func TestANewInstallationWaitsForItsNodes(t *testing.T) {
 	w := newWorld(t)
-	w.OwnPods = []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Name: "remora-node-x",
-		Labels: map[string]string{"app.kubernetes.io/name": "remora-node"}}}}
+	w.OwnPods = []*corev1.Pod{{Name: "remora-node-x",
+		Labels: map[string]string{"app.kubernetes.io/name": "remora-node"}}}
 	w.created(w.OwnPods[0])
 	w.addClaim("data")
 	require.Empty(t, w.settle(), "the node may have the claim's data")

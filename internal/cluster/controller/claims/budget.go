@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -21,7 +20,7 @@ func (s *State) Accounts() map[string]*budget.Account {
 	}
 	for name, namespace := range s.Namespaces {
 		if limit, _ := s.Limits.Of(namespace); limit > 0 { // admit reports an invalid budget
-			fresh := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: s.OwnNamespace, Name: budget.ConfigMapName(name)}}
+			fresh := &corev1.ConfigMap{Namespace: s.OwnNamespace, Name: budget.ConfigMapName(name)}
 			accounts[name] = budget.NewAccount(name, limit, cmp.Or(s.Reservations[name], fresh), s.Now)
 		}
 	}

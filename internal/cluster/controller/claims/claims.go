@@ -165,7 +165,7 @@ func (p *pass) optedIn(namespace string) bool {
 
 func (p *pass) do(verb rules.Verb, o rules.Object, reason, format string, args ...any) {
 	p.actions = append(p.actions, rules.Action{Verb: verb, Object: o,
-		Event: rules.Event{Reason: reason, Message: fmt.Sprintf(format, args...)}})
+		Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
 // write makes a change that needs no event.

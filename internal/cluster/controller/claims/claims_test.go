@@ -170,7 +170,7 @@ func TestAClaimGrowsOnlyAfterItsFileSystem(t *testing.T) {
 	w := newBoundWorld(t)
 	st := &w.Volumes[0].Status
 	st.OwnerUID, st.OwnerNode, st.Members = "pod", "n1", []v1alpha1.Member{{Replica: "1", Node: "n1"}}
-	w.Pods = []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "pod"}}}
+	w.Pods = []*corev1.Pod{{UID: "pod"}}
 	report := func(size int64) {
 		w.Nodes = map[string]rules.Node{"n1": {Report: &health.Node{Replicas: map[string]health.Replica{"uid2/1": {Size: size}}}}}
 	}
@@ -217,10 +217,10 @@ func TestCapacity(t *testing.T) {
 func TestAPodWithoutASidecarIsReplacedAtALimitedRate(t *testing.T) {
 	w := newWorld(t)
 	addPod := func() {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: corev1.PodSpec{
+		pod := &corev1.Pod{Namespace: "shop", Spec: corev1.PodSpec{
 			Containers: []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{}}}},
-			Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}}}
+			Volumes: []corev1.Volume{{
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}}
 		w.created(pod)
 		w.Uninjected, w.Now = append(w.Uninjected, pod), w.Now.Add(time.Second)
 	}

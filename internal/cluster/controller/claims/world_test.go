@@ -31,11 +31,11 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{UID: "shop", Labels: map[string]string{"remora.dev/injection": "enabled"}}}
+	shop := &corev1.Namespace{UID: "shop", Labels: map[string]string{"remora.dev/injection": "enabled"}}
 	return &world{t: t, State: State{
 		State:      &rules.State{Now: time.Unix(1e9, 0), Budgets: map[string]*policyv1.PodDisruptionBudget{}},
 		Namespaces: map[string]*corev1.Namespace{"shop": shop}, VolumeClasses: spec.BuiltIn(), DefaultClass: spec.ReplicatedClass,
-		StorageClasses: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "remora"}, Provisioner: pvc.Driver}}}}
+		StorageClasses: []*storagev1.StorageClass{{Name: "remora", Provisioner: pvc.Driver}}}}
 }
 
 func (w *world) created(o metav1.Object) {
@@ -51,7 +51,7 @@ func storage(size string) corev1.ResourceList {
 // addClaim creates a claim of 1Gi that is due for provisioning.
 func (w *world) addClaim(name string) *corev1.PersistentVolumeClaim {
 	c := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Annotations: map[string]string{annotationProvisioner: pvc.Driver}},
+		Namespace: "shop", Name: name, Annotations: map[string]string{annotationProvisioner: pvc.Driver},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: new("remora"), Resources: corev1.VolumeResourceRequirements{Requests: storage("1Gi")},
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}}}
 	w.created(c)

@@ -30,7 +30,7 @@ import (
 func newConfig(t *testing.T) Config {
 	kinds := runtime.NewScheme()
 	require.NoError(t, errors.Join(corev1.AddToScheme(kinds), v1alpha1.AddToScheme(kinds), snapv1.AddToScheme(kinds), groupv1.AddToScheme(kinds)))
-	content := &snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: "retained"}, Spec: snapv1.VolumeSnapshotContentSpec{
+	content := &snapv1.VolumeSnapshotContent{Name: "retained", Spec: snapv1.VolumeSnapshotContentSpec{
 		Driver: pvc.Driver, VolumeSnapshotRef: corev1.ObjectReference{Namespace: "shop", Name: "golden"},
 		Source: snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("shop/a/golden")}}}
 	api := fake.NewClientBuilder().WithScheme(kinds).WithObjects(content).
@@ -68,7 +68,7 @@ func TestOnlyUnneededSnapshotsOfDeletedNamespacesAreDeleted(t *testing.T) {
 	c, both := newConfig(t), Request{Namespace: "shop", Delete: []string{"monday", "golden"}}
 	require.Nil(t, submit(t, c, both, Lifetime), "an old request is dropped")
 
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
+	namespace := &corev1.Namespace{Name: "shop"}
 	require.NoError(t, c.Live.Create(t.Context(), namespace))
 	require.Contains(t, submit(t, c, both, 0).Errors[0], "namespace shop exists")
 	require.NoError(t, c.Live.Delete(t.Context(), namespace))

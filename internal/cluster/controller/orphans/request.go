@@ -10,7 +10,6 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -47,8 +46,8 @@ type Snapshot struct {
 // ConfigMap returns the object that submits the request.
 func (r Request) ConfigMap() *corev1.ConfigMap {
 	text, _ := json.Marshal(r) // cannot fail for strings
-	return &corev1.ConfigMap{Data: map[string]string{keyRequest: string(text)}, ObjectMeta: metav1.ObjectMeta{
-		Namespace: v1alpha1.KeysNamespace, GenerateName: "snapshot-request-", Labels: map[string]string{label: "true"}}}
+	return &corev1.ConfigMap{Data: map[string]string{keyRequest: string(text)},
+		Namespace: v1alpha1.KeysNamespace, GenerateName: "snapshot-request-", Labels: map[string]string{label: "true"}}
 }
 
 // ResponseOf returns the response in a request's ConfigMap, or nil if there is none yet.

@@ -17,8 +17,8 @@ import (
 
 func mountClaim(pod *corev1.Pod) {
 	pod.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "claim"}}}}
-	pod.Spec.Volumes = []corev1.Volume{{Name: "claim", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "web"}}}}
+	pod.Spec.Volumes = []corev1.Volume{{Name: "claim",
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "web"}}}
 }
 
 // newClaimWorld is like newWorld, but the pod's volume belongs to the claim "web".

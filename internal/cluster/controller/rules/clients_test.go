@@ -20,7 +20,7 @@ func newClientsWorld(t *testing.T) (*world, *v1alpha1.VolumeObject) {
 	w.Pods, w.Volumes = nil, []*v1alpha1.VolumeObject{o}
 	for _, c := range o.Status.Clients {
 		w.Pods = append(w.Pods, &corev1.Pod{Status: running(), Spec: corev1.PodSpec{NodeName: c.Node},
-			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: c.Pod, UID: types.UID(c.UID)}})
+			Namespace: "shop", Name: c.Pod, UID: types.UID(c.UID)})
 	}
 	require.Empty(t, w.run(time.Minute))
 	return w, o

@@ -57,7 +57,7 @@ func TestAChangeOfDisksIsAborted(t *testing.T) {
 		"has a full disk": func(w *world) {
 			o := w.Volumes[0]
 			o.Status.Members = append(o.Status.Members, v1alpha1.Member{Replica: "new", Node: "n2", Disk: "disk-1-b", Role: v1alpha1.RoleLearner})
-			w.reports["new"] = health.Replica{Hosted: status.Hosted{State: status.Rebuilding, Full: true}}
+			w.reports["new"] = health.Replica{State: status.Rebuilding, Full: true}
 		},
 	} {
 		w, o := worldWithNewDisk(t, 90<<30)

@@ -36,7 +36,7 @@ func TestSurvivorOfADownload(t *testing.T) {
 	delete(w.Nodes, "n1")
 	survivor := func(complete string) (v1alpha1.Member, error) {
 		for _, node := range []string{"n2", "n3"} {
-			w.reports[node] = health.Replica{Hosted: status.Hosted{State: status.Syncing, Complete: node == complete}}
+			w.reports[node] = health.Replica{State: status.Syncing, Complete: node == complete}
 		}
 		w.run(time.Second)
 		return w.Survivor(o)

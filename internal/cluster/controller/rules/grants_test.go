@@ -8,14 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
-	"github.com/remora-storage/remora/webhook/spec"
 )
 
 func newGrantingWorld(t *testing.T) *world {
@@ -28,10 +26,10 @@ func newGrantingWorld(t *testing.T) *world {
 
 // addStarting binds a pod to a node that may acquire the volume "data" of a slot.
 func (w *world) addStarting(namespace, uid, slot, node string) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: slot, UID: types.UID(uid)},
+	pod := &corev1.Pod{Namespace: namespace, Name: slot, UID: types.UID(uid),
 		Spec: corev1.PodSpec{NodeName: node, InitContainers: []corev1.Container{{Name: "remora",
 			Args: []string{"--mode=node", "--volume=name=data,class=replicated,size=1073741824,replicas=3,sealing=on,trace=every"}}}}}
-	w.Pods, w.Slots[pod.UID] = append(w.Pods, pod), PodSlot{Slot: spec.Slot{Name: slot}, Volumes: []string{"data"}}
+	w.Pods, w.Slots[pod.UID] = append(w.Pods, pod), PodSlot{Name: slot, Volumes: []string{"data"}}
 	return pod
 }
 
@@ -57,7 +55,7 @@ func TestAGrantFollowsThePod(t *testing.T) {
 func (w *world) present(node string, proof volume.GrantProof) {
 	text, err := json.Marshal([]volume.GrantProof{proof})
 	require.NoError(w.t, err)
-	w.Contacts = []*corev1.ConfigMap{{ObjectMeta: metav1.ObjectMeta{Name: health.ContactName(node)},
+	w.Contacts = []*corev1.ConfigMap{{Name: health.ContactName(node),
 		Data: health.Contact{Proofs: string(text)}.Data()}}
 }
 

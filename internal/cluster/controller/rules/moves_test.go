@@ -165,7 +165,7 @@ func TestAMoveIsAbortedIfItsTargetFails(t *testing.T) {
 	for name, fail := range map[string]func(*world){
 		"dies": func(w *world) { w.switchOff("n4") },
 		"fills up": func(w *world) {
-			w.reports["n4"] = health.Replica{Hosted: status.Hosted{State: status.Rebuilding, Full: true}}
+			w.reports["n4"] = health.Replica{State: status.Rebuilding, Full: true}
 		},
 	} {
 		w := newWorld(t, 4)

@@ -132,7 +132,7 @@ func TestAcceptLoss(t *testing.T) {
 	}
 	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation))
 	w.switchOff("n1", "n3")
-	w.reports["n2"] = health.Replica{Hosted: status.Hosted{State: status.Syncing}}
+	w.reports["n2"] = health.Replica{State: status.Syncing}
 	require.Equal(t, []string{"LossNotAccepted"}, order(o.Status.Generation-1))
 	require.Equal(t, []string{"LossAccepted"}, order(o.Status.Generation))
 	require.Equal(t, "n2", o.Status.Members[0].Node)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
@@ -24,7 +23,7 @@ func (w *world) lead(node string, found health.Obstacles) {
 // newBlockedWorld has a pod whose node reaches no other.
 func newBlockedWorld(t *testing.T) *world {
 	w, others := newWorld(t, 4), []string{"n2", "n3"}
-	w.reports["n1"] = health.Replica{Hosted: status.Hosted{State: status.Syncing}}
+	w.reports["n1"] = health.Replica{State: status.Syncing}
 	w.lead("n2", health.Obstacles{Links: []health.FailedLink{{Node: "n1"}}})
 	w.blocked = []health.Blocked{{Volume: w.Volumes[0].ID(), Pod: "db-0", Unreachable: others, CutOff: others}}
 	return w
@@ -137,7 +136,7 @@ func TestFailuresBeyondOneZoneSuspendFailover(t *testing.T) {
 func TestAnIsolatedControllerDecidesNothing(t *testing.T) {
 	w := newWorld(t, 4)
 	own := func(name, node string) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelName: name}},
+		return &corev1.Pod{Labels: map[string]string{labelName: name},
 			Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{}}}, Status: running()}
 	}
 	w.Self = own("remora-controller", "n4")

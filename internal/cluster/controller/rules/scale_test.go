@@ -20,9 +20,9 @@ import (
 // largeWorld returns a settled cluster with ten three-replica volumes for each node, and a function
 // that runs one pass after the given time.
 func largeWorld(nodes int) (*world, func(time.Duration) []Action) {
-	w := &world{decider: New(Defaults()), State: State{Now: time.Unix(1e9, 0), Nodes: map[string]Node{}, KeptKeys: map[string]bool{},
+	w := &world{decider: New(Defaults()), Now: time.Unix(1e9, 0), Nodes: map[string]Node{}, KeptKeys: map[string]bool{},
 		Self:    &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{}}}},
-		Budgets: map[string]*policyv1.PodDisruptionBudget{Guard: {}}}}
+		Budgets: map[string]*policyv1.PodDisruptionBudget{Guard: {}}}
 	name := func(n int) string { return fmt.Sprint("n", n%nodes) }
 	for n := range nodes {
 		w.Nodes[name(n)] = Node{Object: &corev1.Node{}, Report: &health.Node{Keeper: true, Free: 1 << 40, Replicas: map[string]health.Replica{}}}

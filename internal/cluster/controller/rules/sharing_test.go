@@ -23,13 +23,13 @@ func newSharedWorld(t *testing.T) *world {
 }
 
 func (w *world) addSharer(name, node string, status corev1.PodStatus) *corev1.Pod {
-	pod := &corev1.Pod{Status: status, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
+	pod := &corev1.Pod{Status: status, Namespace: "shop", Name: name, UID: types.UID(name),
 		Annotations:     map[string]string{spec.KeyStatus: `{}`},
-		OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", UID: "web", Controller: new(true)}}},
+		OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", UID: "web", Controller: new(true)}},
 		Spec: corev1.PodSpec{NodeName: node, InitContainers: []corev1.Container{{Name: "remora"}},
 			Containers: []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "data"}}}},
-			Volumes: []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "files"}}}}}}
+			Volumes: []corev1.Volume{{Name: "data",
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "files"}}}}}
 	w.Pods = append(w.Pods, pod)
 	return pod
 }

@@ -66,9 +66,9 @@ func running() corev1.PodStatus {
 
 func (w *world) addPod(name string, nodes ...string) *v1alpha1.VolumeObject {
 	w.Pods = append(w.Pods, &corev1.Pod{Status: running(),
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
-			Annotations:     map[string]string{spec.KeyStatus: `{"volumes":["data"]}`},
-			OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}}},
+		Namespace: "shop", Name: name, UID: types.UID(name),
+		Annotations:     map[string]string{spec.KeyStatus: `{"volumes":["data"]}`},
+		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Controller: new(true)}},
 		Spec: corev1.PodSpec{NodeName: nodes[0],
 			InitContainers: []corev1.Container{{Name: "remora", Image: "old", Args: []string{"--mode=node"}}}}})
 	o := volumetest.Ready(name, nodes...)
@@ -108,7 +108,7 @@ func (w *world) report(name string) *health.Node {
 }
 
 func replica(state string) health.Replica {
-	return health.Replica{Hosted: status.Hosted{State: state, Leader: "1"}}
+	return health.Replica{State: state, Leader: "1"}
 }
 
 // run advances time by d, in at most 200 passes, and returns the reasons of the resulting events.

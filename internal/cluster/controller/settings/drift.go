@@ -46,8 +46,8 @@ func (c *check) events() (all []rules.Action) {
 				continue
 			}
 			told[class] = true
-			a.Object = &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: class},
-				TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindVolumeClass}}
+			a.Object = &metav1.PartialObjectMetadata{Name: class,
+				APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindVolumeClass}
 			a.Message = fmt.Sprintf("a change of VolumeClass %s is not in effect on its existing volumes; fix: kubectl remora class "+
 				"apply %[1]s, or add --dry-run to list them", class)
 		}

@@ -30,7 +30,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"remora.dev/injection": "enabled"}}}
+	shop := &corev1.Namespace{Labels: map[string]string{"remora.dev/injection": "enabled"}}
 	w := &world{State: State{State: &claims.State{State: &rules.State{}, VolumeClasses: spec.BuiltIn(),
 		DefaultClass: spec.ReplicatedClass, Namespaces: map[string]*corev1.Namespace{"shop": shop}}}}
 	w.db, w.data = w.addPod("db-0", "files")
@@ -42,15 +42,15 @@ func newWorld(t *testing.T) *world {
 
 	w.web, w.www = w.addPod("web", "claimed")
 	w.web.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "root"}}}}
-	w.web.Spec.Volumes = []corev1.Volume{{Name: "root", VolumeSource: corev1.VolumeSource{
-		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "www"}}}}
+	w.web.Spec.Volumes = []corev1.Volume{{Name: "root",
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "www"}}}
 	w.www.Spec.Claim, w.www.Labels = "www", nil
 	w.claim = &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "www", UID: "www", Annotations: map[string]string{}},
-		Spec:       corev1.PersistentVolumeClaimSpec{VolumeName: "pv", StorageClassName: new("fast")}}
+		Namespace: "shop", Name: "www", UID: "www", Annotations: map[string]string{},
+		Spec: corev1.PersistentVolumeClaimSpec{VolumeName: "pv", StorageClassName: new("fast")}}
 	w.Claims = append(w.Claims, w.claim)
 	w.PVs = append(w.PVs, pvc.NewPersistentVolume("pv", w.www, w.claim, corev1.PersistentVolumeReclaimDelete))
-	w.StorageClasses = []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "fast"},
+	w.StorageClasses = []*storagev1.StorageClass{{Name: "fast",
 		Parameters: map[string]string{"class": "claimed"}}}
 	reported := health.Replica{Settings: new(injected.Volumes[0].Settings())}
 	w.Nodes = map[string]rules.Node{"n1": {Report: &health.Node{Disks: []health.Disk{{Path: "/var/lib/remora"}},
@@ -64,7 +64,7 @@ func (w *world) addPod(name, className string) (*corev1.Pod, *v1alpha1.VolumeObj
 	w.VolumeClasses[className] = class
 	o := volumetest.Ready(name, "n1", "n2", "n3")
 	o.Spec.Class, o.Status.KeyID = className, "key"
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": name}},
+	pod := &corev1.Pod{Namespace: "shop", Name: name, Labels: map[string]string{"app": name},
 		Spec: corev1.PodSpec{InitContainers: []corev1.Container{{Name: "remora"}}}}
 	pod.UID = o.UID[len("uid-"):]
 	w.Pods, w.Volumes = append(w.Pods, pod), append(w.Volumes, o)
@@ -72,7 +72,7 @@ func (w *world) addPod(name, className string) (*corev1.Pod, *v1alpha1.VolumeObj
 }
 
 func (w *world) addSchedule(selection v1alpha1.SnapshotSpec) *v1alpha1.SnapshotSchedule {
-	o := &v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "nightly"}}
+	o := &v1alpha1.SnapshotSchedule{Namespace: "shop", Name: "nightly"}
 	o.Spec.SnapshotSpec = selection
 	w.Schedules = append(w.Schedules, o)
 	return o
@@ -134,8 +134,8 @@ func TestClassChangedUnderAPod(t *testing.T) {
 
 func TestSettingsThatAreNotInEffect(t *testing.T) {
 	unserved := func(w *world) {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "early",
-			Annotations: map[string]string{spec.KeyVolumes: "data"}}}
+		pod := &corev1.Pod{Namespace: "shop", Name: "early",
+			Annotations: map[string]string{spec.KeyVolumes: "data"}}
 		require.True(t, spec.LacksSidecar(pod))
 		w.Unserved = append(w.Unserved, pod)
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -87,8 +86,8 @@ func (r *runner) mirrorOnce(ctx context.Context, at location) (imported bool, _ 
 }
 
 func (r *runner) importGroup(ctx context.Context, at location, g inventory.Group) error {
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: at.namespace, Name: g.Name,
-		Annotations: map[string]string{v1alpha1.AnnotationImported: "true"}}}
+	o := &v1alpha1.Snapshot{Namespace: at.namespace, Name: g.Name,
+		Annotations: map[string]string{v1alpha1.AnnotationImported: "true"}}
 	if g.Schedule != "" {
 		o.Labels = map[string]string{v1alpha1.LabelSchedule: g.Schedule}
 	}

@@ -31,7 +31,7 @@ func (w *world) addClaims(pod string, phase corev1.PodPhase, claims ...string) {
 	if s.Bound == nil {
 		s.Bound, s.Nodes = map[string]*v1alpha1.VolumeObject{}, map[string]rules.Node{}
 	}
-	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: pod, UID: types.UID(pod), Labels: map[string]string{"app": pod}},
+	p := &corev1.Pod{Namespace: "shop", Name: pod, UID: types.UID(pod), Labels: map[string]string{"app": pod},
 		Spec: corev1.PodSpec{NodeName: "n1", Containers: []corev1.Container{{Name: pod}}}, Status: corev1.PodStatus{Phase: phase}}
 	for _, claim := range claims {
 		o := volumetest.Ready(pod, "n1", "n2", "n3")
@@ -40,13 +40,13 @@ func (w *world) addClaims(pod string, phase corev1.PodPhase, claims ...string) {
 			if s.Nodes[m.Node].Report == nil {
 				s.Nodes[m.Node] = rules.Node{Object: &corev1.Node{}, Report: &health.Node{Replicas: map[string]health.Replica{}}}
 			}
-			s.Nodes[m.Node].Report.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = health.Replica{Hosted: status.Hosted{State: status.InSync}}
+			s.Nodes[m.Node].Report.Replicas[health.ReplicaKey(o.ID(), m.Replica)] = health.Replica{State: status.InSync}
 		}
 		w.create(o)
 		s.Volumes, s.Bound["shop/"+claim] = append(s.Volumes, o), o
 		p.Spec.Containers[0].VolumeMounts = append(p.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: claim})
-		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: claim, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}})
+		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: claim,
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}})
 	}
 	if phase == corev1.PodPending {
 		p.UID = "unscheduled"
@@ -240,7 +240,7 @@ func TestASelectorReportsTheClaimThatItOmits(t *testing.T) {
 		w.addClaims("db", corev1.PodRunning, "data")
 		w.addClaims("cache", corev1.PodRunning, "scratch")
 		w.addClaims("job", "", "reports")
-		w.create(&v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db"}, Spec: v1alpha1.SnapshotScheduleSpec{
+		w.create(&v1alpha1.SnapshotSchedule{Namespace: "shop", Name: "db", Spec: v1alpha1.SnapshotScheduleSpec{
 			SnapshotSpec: v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "db"}}},
 			Schedule:     "@hourly", Keep: v1alpha1.Keep{Last: new(v1alpha1.Count(1))}}})
 		w.run(0, nil)

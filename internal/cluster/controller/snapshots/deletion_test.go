@@ -26,17 +26,17 @@ func users() map[string]client.Object {
 		"content":           contentOf("first"),
 		"restore by name":   pendingRestore("data@first"),
 		"restore by number": pendingRestore("data@1"),
-		"unbound claim": &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "rescue",
-			Annotations: map[string]string{"remora.dev/from": "data@first"}}},
+		"unbound claim": &corev1.PersistentVolumeClaim{Namespace: "shop", Name: "rescue",
+			Annotations: map[string]string{"remora.dev/from": "data@first"}},
 		"pending pod": restoringPod(corev1.PodPending),
 	}
 }
 
 // restoringPod returns a pod of the StatefulSet "copy", whose annotated volume is restored from "first".
 func restoringPod(phase corev1.PodPhase) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "copy-0",
+	pod := &corev1.Pod{Namespace: "shop", Name: "copy-0",
 		Annotations:     map[string]string{spec.KeyVolumes: "data"},
-		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "copy", Controller: new(true)}}}}
+		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "copy", Controller: new(true)}}}
 	pod.Spec.InitContainers = []corev1.Container{{Name: "remora",
 		Env: []corev1.EnvVar{{Name: spec.BucketVariable, Value: `{"data": {"from": "data@first"}}`}}}}
 	pod.Status.Phase = phase
@@ -46,7 +46,7 @@ func restoringPod(phase corev1.PodPhase) *corev1.Pod {
 func TestRetentionWaitsForTheLastPodOfAStatefulSet(t *testing.T) {
 	w := newWorld(t)
 	w.addSnapshot("first", "")
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "copy"},
+	set := &appsv1.StatefulSet{Namespace: "shop", Name: "copy",
 		Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}, Status: appsv1.StatefulSetStatus{Replicas: 1}}
 	w.create(set)
 	w.create(restoringPod(corev1.PodRunning))
@@ -170,8 +170,8 @@ func TestADeletionWaitsForALazyRestoreWithoutItsPin(t *testing.T) {
 func TestAnUnreadableTombstonePermitsNoDeletion(t *testing.T) {
 	w := newWorld(t)
 	w.addSnapshot("first", "")
-	w.create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: "deleted-1",
-		Labels: map[string]string{volume.LabelTombstone: ""}}})
+	w.create(&corev1.ConfigMap{Namespace: v1alpha1.KeysNamespace, Name: "deleted-1",
+		Labels: map[string]string{volume.LabelTombstone: ""}})
 	w.addSnapshot("second", "")
 	require.Equal(t, []string{"first", "second"}, w.restorable())
 	require.Contains(t, w.events["PruneFailed"], "deleted-1")
@@ -205,7 +205,7 @@ func TestAnInterruptedSnapshotOfAnUnmountedClaimLeavesNoPin(t *testing.T) {
 	o.Status.Source = v1alpha1.SourceStatus{Kind: v1alpha1.SourceVolumeSnapshot, ID: "id", Number: 1}
 	w.create(o)
 	w.State().Bound = map[string]*v1alpha1.VolumeObject{"shop/clone": o}
-	w.create(&v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "second"}, Spec: v1alpha1.SnapshotSpec{Claim: "clone"}})
+	w.create(&v1alpha1.Snapshot{Namespace: "shop", Name: "second", Spec: v1alpha1.SnapshotSpec{Claim: "clone"}})
 	// The controller stops after it has pinned the snapshot, and the claim is deleted before it starts again.
 	require.NoError(t, w.catalog.PinForever(ctx, 1, catalogue.GroupPin+"second", "second"))
 	stopped, stop := context.WithCancel(ctx)
@@ -260,15 +260,15 @@ func TestAPinIsNotForgottenWhileTheKeyServiceIsDown(t *testing.T) {
 	w.Access.Keys = volumekey.NewInProcess("transit/remora", func(context.Context, string, string) (string, error) {
 		return "", volumekey.ErrService
 	})
-	w.create(&corev1.Secret{Data: map[string][]byte{"wrapped": []byte("vault:v1:key")}, ObjectMeta: metav1.ObjectMeta{
-		Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret("source"), Labels: map[string]string{volume.LabelKeyNamespace: "shop"}}})
+	w.create(&corev1.Secret{Data: map[string][]byte{"wrapped": []byte("vault:v1:key")},
+		Namespace: v1alpha1.KeysNamespace, Name: volume.KeySecret("source"), Labels: map[string]string{volume.LabelKeyNamespace: "shop"}})
 	require.NoError(t, w.inventory(shop).Register(ctx, inventory.Volume{Name: "source", ID: "source", KeyID: "key"}, ""))
 	require.ErrorIs(t, w.inventory(shop).ReleaseSource(ctx, "restored"), volumekey.ErrService)
 }
 
 func TestASnapshotIsNotStoredWithoutTheRecoveryKeyOfItsClass(t *testing.T) {
 	w := newWorld(t)
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "first"}}
+	o := &v1alpha1.Snapshot{Namespace: "shop", Name: "first"}
 	w.create(o)
 	o.Status.Class = "deleted"
 	require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
@@ -284,8 +284,8 @@ func TestAResumedSnapshotKeepsItsRecoveryKey(t *testing.T) {
 	o := volume.NewObject("shop", "data-db-0", shop.class, 1<<30, 1)
 	o.Status.ID, o.Status.Phase, o.Status.OwnerPod, o.Status.OwnerUID = "id", v1alpha1.VolumeReady, "db-0", "next"
 	w.State().Volumes = []*v1alpha1.VolumeObject{o}
-	w.State().Pods = []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", UID: "next",
-		Annotations: map[string]string{"remora.dev/volumes": "data"}}}} // its class has no bucket
+	w.State().Pods = []*corev1.Pod{{Namespace: "shop", Name: "db-0", UID: "next",
+		Annotations: map[string]string{"remora.dev/volumes": "data"}}} // its class has no bucket
 	resumed := w.podsOf("shop").ownerOf(inventory.Member{Volume: o.Name, ID: "id"}, shop.class)
 	require.Equal(t, "data", resumed.Volumes[0].InPod)
 	require.Equal(t, "public", resumed.Volumes[0].RecoveryKey)

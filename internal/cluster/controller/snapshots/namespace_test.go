@@ -12,7 +12,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/group"
-	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/webhook"
 )
@@ -29,7 +28,7 @@ func TestAPendingPodDoesNotFailItsNamespace(t *testing.T) {
 	require.True(t, chosen[1].Volumes[0].Idle)
 	require.Equal(t, replicaAddress{"n2", "pvc-model"}, p.replicas["model"])
 
-	w.create(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "gpu", UID: "gpu"}})
+	w.create(&corev1.Pod{Namespace: "shop", Name: "gpu", UID: "gpu"})
 	require.ErrorContains(t, p.checkIdle(t.Context(), 2), "a pod has started")
 
 	both := metav1.LabelSelectorRequirement{Key: "app", Operator: metav1.LabelSelectorOpExists}
@@ -56,7 +55,7 @@ func TestAScheduleSnapshotsWhatItsGroupLacks(t *testing.T) {
 	w.addClaims("job", "", "reports")
 	hook := v1alpha1.Hook{Command: []string{"sync"}, Container: "db"}
 	const name = "all-20270131-150000"
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{v1alpha1.LabelSchedule: "all"}},
+	o := &v1alpha1.Snapshot{Namespace: "shop", Name: name, Labels: map[string]string{v1alpha1.LabelSchedule: "all"},
 		Spec: v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{}, Hooks: v1alpha1.Hooks{Before: []v1alpha1.Hook{hook}}}}
 	w.create(o)
 
@@ -75,7 +74,7 @@ func TestAScheduleSnapshotsWhatItsGroupLacks(t *testing.T) {
 
 func TestTheRestExpiresWithTheGroupsOfItsSchedule(t *testing.T) {
 	w := newWorld(t)
-	w.create(&v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "all"}, Spec: v1alpha1.SnapshotScheduleSpec{
+	w.create(&v1alpha1.SnapshotSchedule{Namespace: "shop", Name: "all", Spec: v1alpha1.SnapshotScheduleSpec{
 		SnapshotSpec: v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{}}, Schedule: "@daily", Keep: v1alpha1.Keep{Last: new(v1alpha1.Count(2))}}})
 	w.addSnapshot("group-1", "all")
 	for _, name := range []string{"alone-2", "alone-3", "alone-4"} {
@@ -90,7 +89,7 @@ func TestTheRestExpiresWithTheGroupsOfItsSchedule(t *testing.T) {
 func TestAHookDelaysOnlyItsOwnVolumes(t *testing.T) {
 	w := newWorld(t)
 	with := func(id pack.Volume) []group.Pod {
-		return []group.Pod{{Volumes: []group.Volume{{Volume: inventory.Volume{ID: id}}}}}
+		return []group.Pod{{Volumes: []group.Volume{{ID: id}}}}
 	}
 	_, err := w.awaitTurn(t.Context(), &v1alpha1.Snapshot{})
 	require.NoError(t, err)
@@ -99,7 +98,7 @@ func TestAHookDelaysOnlyItsOwnVolumes(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, err = w.awaitTurn(ctx, &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelSchedule: "class.backed"}}})
+	_, err = w.awaitTurn(ctx, &v1alpha1.Snapshot{Labels: map[string]string{v1alpha1.LabelSchedule: "class.backed"}})
 	require.NoError(t, err)
 	_, err = w.lockVolumes("both", append(with("y"), with("x")...))
 	require.ErrorContains(t, err, "waiting for snapshot hooked")

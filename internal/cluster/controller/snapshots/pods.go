@@ -75,7 +75,7 @@ func (p *pods) describe(pod *corev1.Pod) group.Pod {
 		d.Containers = append(d.Containers, c.Name)
 	}
 	uses := spec.BucketUsesOf(pod)
-	for _, name := range strings.Fields(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
+	for name := range strings.FieldsSeq(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
 		v := group.Volume{InPod: name}
 		v.Name, v.RecoveryKey = v.InPod+"-"+pod.Name, p.classes[uses[v.InPod].Class].Bucket.RecoveryKey
 		for _, o := range p.volumes {
@@ -121,7 +121,7 @@ func (p *pods) classOf(pod *corev1.Pod, v group.Volume) string {
 // ownerOf returns the current or last owner pod of a member's volume. The result lists only that
 // volume.
 func (p *pods) ownerOf(m inventory.Member, class string) (d group.Pod) {
-	v := group.Volume{Volume: inventory.Volume{Name: m.Volume, ID: m.ID}}
+	v := group.Volume{Name: m.Volume, ID: m.ID}
 	for _, o := range p.volumes {
 		if o.ID() == string(m.ID) {
 			v.KeyID, d.Name = o.Status.KeyID, o.Status.OwnerPod

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/snapshotapi"
@@ -31,7 +30,7 @@ func TestOnlyAFullBucketPrunesDuringAnUpload(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "next"}}
+			o := &v1alpha1.Snapshot{Namespace: "shop", Name: "next"}
 			w.create(o)
 			require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
 			w.groupOf(t.Context(), o, nil).Warn(c.warning)
@@ -45,7 +44,7 @@ func TestOnlyAFullBucketPrunesDuringAnUpload(t *testing.T) {
 
 func TestAHookWarningDoesNotHideAFullBucket(t *testing.T) {
 	w := newWorld(t)
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "next"}}
+	o := &v1alpha1.Snapshot{Namespace: "shop", Name: "next"}
 	w.create(o)
 	require.NoError(t, w.save(t.Context(), o, v1alpha1.SnapshotUploading))
 	g := w.groupOf(t.Context(), o, nil)

@@ -5,7 +5,6 @@ import (
 	"maps"
 
 	"k8s.io/apimachinery/pkg/types"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
@@ -58,7 +57,7 @@ func (r *runner) snapshotEvents() source.Source {
 // scheduleEvents reports the changes of schedules and of their Snapshots.
 func (r *runner) scheduleEvents() []source.Source {
 	scheduleOf := func(_ context.Context, o *v1alpha1.Snapshot) []reconcile.Request {
-		return []reconcile.Request{{NamespacedName: client.ObjectKey{Namespace: o.Namespace, Name: o.Labels[v1alpha1.LabelSchedule]}}}
+		return []reconcile.Request{{Namespace: o.Namespace, Name: o.Labels[v1alpha1.LabelSchedule]}}
 	}
 	return []source.Source{
 		source.Kind(r.Cached, &v1alpha1.SnapshotSchedule{}, &handler.TypedEnqueueRequestForObject[*v1alpha1.SnapshotSchedule]{}),

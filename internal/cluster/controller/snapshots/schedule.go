@@ -131,8 +131,8 @@ func lastProblem(made []*v1alpha1.Snapshot) (text string, failed bool) {
 func (r *runner) create(ctx context.Context, o *v1alpha1.SnapshotSchedule, at time.Time,
 	failures []*v1alpha1.Snapshot) error {
 	err := client.IgnoreAlreadyExists(r.Live.Create(ctx, &v1alpha1.Snapshot{Spec: o.DeepCopy().Spec.SnapshotSpec,
-		ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: schedule.SnapshotName(o.Name, at),
-			Labels: map[string]string{v1alpha1.LabelSchedule: o.Name}}}))
+		Namespace: o.Namespace, Name: schedule.SnapshotName(o.Name, at),
+		Labels: map[string]string{v1alpha1.LabelSchedule: o.Name}}))
 	slices.SortFunc(failures, func(a, b *v1alpha1.Snapshot) int { return cmp.Compare(a.Name, b.Name) })
 	for _, old := range failures[:max(0, len(failures)-keptFailures)] {
 		_ = r.deleteObject(ctx, old) // retried with the next snapshot

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -32,11 +31,11 @@ func sharedPods(t *testing.T) *pods {
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		o.Status.Clients = append(o.Status.Clients, volumetest.Client(name, "n4"))
-		s.Pods = append(s.Pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name)},
+		s.Pods = append(s.Pods, &corev1.Pod{Namespace: "shop", Name: name, UID: types.UID(name),
 			Status: corev1.PodStatus{Phase: corev1.PodRunning},
 			Spec: corev1.PodSpec{NodeName: "n4", Containers: []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "root"}}}},
-				Volumes: []corev1.Volume{{Name: "root", VolumeSource: corev1.VolumeSource{
-					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "www"}}}}}})
+				Volumes: []corev1.Volume{{Name: "root",
+					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "www"}}}}})
 	}
 	return w.podsOf("shop")
 }

@@ -268,7 +268,7 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *group.Snapshot {
 	return &group.Snapshot{Hooks: o.Spec.Hooks, Full: o.Spec.Full, Runtime: in,
 		Inventory: r.inventory(location{o.Namespace, o.Status.Class}),
-		Group:     inventory.Group{Name: o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule]},
+		Name:      o.Name, Schedule: o.Labels[v1alpha1.LabelSchedule],
 		Warn: func(err error) {
 			r.warn(ctx, o, "SnapshotWarning", err)
 			if !hasLastingWarning(o) {

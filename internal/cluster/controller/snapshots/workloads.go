@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/volume"
@@ -76,8 +74,8 @@ func nameOf(s *rules.State, o *v1alpha1.VolumeObject) string {
 // snapshot returns an unnamed Snapshot of the workload. It has no owner reference, so that it outlives
 // its schedule.
 func (w workload) snapshot(s *rules.State, series string) *v1alpha1.Snapshot {
-	o := &v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: w[0].Namespace,
-		Labels: map[string]string{v1alpha1.LabelSchedule: series}}}
+	o := &v1alpha1.Snapshot{Namespace: w[0].Namespace,
+		Labels: map[string]string{v1alpha1.LabelSchedule: series}}
 	for _, v := range w {
 		o.Spec.Claims = append(o.Spec.Claims, nameOf(s, v))
 	}

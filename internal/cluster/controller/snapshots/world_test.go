@@ -64,16 +64,16 @@ func newWorld(t *testing.T) *world {
 	b := bucket.New(faulty.New(), bucket.Config{})
 	w := &world{t: t, catalog: &catalogue.Client{Bucket: b, Volume: "id"}, now: time.Unix(1e9, 0), events: map[string]string{}}
 	state := func() *rules.State { return w.state.Load() }
-	w.runner = &runner{imports: loops.NewTrigger(&loops.Set{}, locationsInUse), Config: Config{
+	w.runner = &runner{imports: loops.NewTrigger(&loops.Set{}, locationsInUse),
 		Live: api, Cached: directCache{Reader: api}, Logger: slog.New(slog.DiscardHandler), State: state,
 		Access: &access.Client{Live: api, State: state,
-			Connections: access.Connections{OpenBucket: func(_, _ string) *bucket.Bucket { return b }}},
-		Record: func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}}
+			OpenBucket: func(_, _ string) *bucket.Bucket { return b }},
+		Record: func(_ context.Context, _ rules.Object, e rules.Event) { w.events[e.Reason] += e.Message }}
 	class := v1alpha1.VolumeClassSpec{}
 	class.Bucket.URL, class.Snapshots.Keep = "s3://b", new(1)
 	w.state.Store(&rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{shop.class: class}})
 	require.NoError(t, w.inventory(shop).Register(t.Context(), inventory.Volume{Name: "data", ID: "id"}, ""))
-	w.create(&v1alpha1.SnapshotSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "nightly"},
+	w.create(&v1alpha1.SnapshotSchedule{Namespace: "shop", Name: "nightly",
 		Spec: v1alpha1.SnapshotScheduleSpec{SnapshotSpec: v1alpha1.SnapshotSpec{Volumes: []string{"data"}},
 			Schedule: "@daily", Keep: v1alpha1.Keep{Last: new(v1alpha1.Count(1))}}})
 	return w
@@ -147,7 +147,7 @@ func (w *world) stored(n pack.Number) bool {
 }
 
 func contentOf(snapshot string) *snapv1.VolumeSnapshotContent {
-	return &snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: "imported"},
+	return &snapv1.VolumeSnapshotContent{Name: "imported",
 		Spec: snapv1.VolumeSnapshotContentSpec{Driver: pvc.Driver, DeletionPolicy: snapv1.VolumeSnapshotContentRetain,
 			VolumeSnapshotRef: corev1.ObjectReference{Namespace: "shop", Name: "golden"},
 			Source:            snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("shop/backed/" + snapshot)}}}

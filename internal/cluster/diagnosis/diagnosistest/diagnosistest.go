@@ -5,7 +5,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -19,7 +18,7 @@ func Healthy() *rules.State {
 	o := volumetest.Ready("db-0", "n1", "n2", "n3")
 	o.Status.Copies = "3/3"
 	s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{o}, Nodes: map[string]rules.Node{},
-		Pods: []*corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", UID: "db-0"}}}}
+		Pods: []*corev1.Pod{{Namespace: "shop", Name: "db-0", UID: "db-0"}}}
 	for _, node := range o.Status.Nodes {
 		Reports(status.InSync)(s, node)
 	}
@@ -32,7 +31,7 @@ type Fault func(s *rules.State, node string)
 // Reports makes a node report a state for its replica of the first volume.
 func Reports(state string) Fault {
 	return func(s *rules.State, node string) {
-		r := health.Replica{Hosted: status.Hosted{State: state}}
+		r := health.Replica{State: state}
 		if state == status.InSync {
 			r.Leader = "1"
 		}

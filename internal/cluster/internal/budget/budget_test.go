@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
@@ -17,7 +16,7 @@ const gib = 1 << 30
 
 func TestBudgetOfANamespace(t *testing.T) {
 	of := func(annotations map[string]string) (int64, error) {
-		return Defaults{Volumes: 5}.Of(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Annotations: annotations}})
+		return Defaults{Volumes: 5}.Of(&corev1.Namespace{Name: "shop", Annotations: annotations})
 	}
 	got, err := of(nil)
 	require.NoError(t, err)

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -140,7 +139,7 @@ func (d Delivery) ConfigMap(namespace, node string) *corev1.ConfigMap {
 func encode[T Requests | Delivery](namespace, name, label string, content T) *corev1.ConfigMap {
 	text, _ := json.Marshal(content) // plain data, so encoding cannot fail
 	return &corev1.ConfigMap{Data: map[string]string{field: string(text)},
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: map[string]string{label: ""}}}
+		Namespace: namespace, Name: name, Labels: map[string]string{label: ""}}
 }
 
 // Parse decodes a ConfigMap. A corrupt one is empty, because its writer can always replace it.

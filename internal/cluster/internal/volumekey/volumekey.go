@@ -17,7 +17,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/volume"
@@ -43,8 +42,8 @@ func Format(key []byte) []byte { return []byte(hex.EncodeToString(key) + "\n") }
 
 // NewSecret returns the Secret, in the namespace in, for the key of a tenant's volume. It has no data.
 func NewSecret(in, tenant, id string) *corev1.Secret {
-	return &corev1.Secret{Type: "remora.dev/volume-key", ObjectMeta: metav1.ObjectMeta{Namespace: in, Name: volume.KeySecret(id),
-		Labels: map[string]string{volume.LabelKeyNamespace: tenant}}}
+	return &corev1.Secret{Type: "remora.dev/volume-key", Namespace: in, Name: volume.KeySecret(id),
+		Labels: map[string]string{volume.LabelKeyNamespace: tenant}}
 }
 
 // Plain returns the data of a Secret with an unwrapped key.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/internal/cluster/internal/volumekey/transittest"
 	"github.com/remora-storage/remora/volume"
@@ -17,7 +16,7 @@ func wrapped(t *testing.T) (*transittest.Server, *Service, *corev1.Secret) {
 	server := transittest.Start(t)
 	s, err := New(Config{Address: server.URL, Key: "transit/remora", Role: "kubernetes/remora", accountToken: server.TokenFile})
 	require.NoError(t, err)
-	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "volume-1", Labels: map[string]string{volume.LabelKeyNamespace: "shop"}}}
+	secret := &corev1.Secret{Name: "volume-1", Labels: map[string]string{volume.LabelKeyNamespace: "shop"}}
 	require.NoError(t, s.Write(t.Context(), secret, []byte(key)))
 	return server, s, secret
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -175,10 +176,10 @@ func Detach(path string) error {
 		return err
 	}
 	var errs []error
-	for i := len(points) - 1; i >= 0; i-- { // upper mounts first
-		err := unix.Unmount(points[i].Path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+	for _, point := range slices.Backward(points) { // upper mounts first
+		err := unix.Unmount(point.Path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
-			errs = append(errs, fmt.Errorf("unmount %s: %w", points[i].Path, err))
+			errs = append(errs, fmt.Errorf("unmount %s: %w", point.Path, err))
 		}
 	}
 	return errors.Join(errs...)

@@ -115,7 +115,7 @@ func (c *Client) Record(ctx context.Context, node string, e Event) error {
 	}
 	now := metav1.NewTime(time.Now())
 	_, err := classify(c.core.Events(e.Namespace).Create(ctx, &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Name: "remora-" + string(uuid.NewUUID()), Namespace: e.Namespace},
+		Name: "remora-" + string(uuid.NewUUID()), Namespace: e.Namespace,
 		InvolvedObject: about,
 		Related:        related,
 		Reason:         e.Reason, Message: e.Message, Type: kind, Count: 1, FirstTimestamp: now, LastTimestamp: now,

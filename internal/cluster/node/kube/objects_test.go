@@ -25,7 +25,7 @@ func TestEventsArePlainText(t *testing.T) {
 	}))
 	defer server.Close()
 	var c Client
-	cfg := rest.Config{Host: server.URL, ContentConfig: rest.ContentConfig{ContentType: runtime.ContentTypeJSON}}
+	cfg := rest.Config{Host: server.URL, ContentType: runtime.ContentTypeJSON}
 	require.NoError(t, c.clients.configure(cfg, callTimeout))
 	require.NoError(t, c.Record(t.Context(), "n1", Event{Namespace: "shop", Message: "a\x1b[2J\nb"}))
 	require.Equal(t, `a\u001b[2J b`, <-messages)

@@ -82,7 +82,7 @@ func resolveOwners(ctx context.Context, c *kube.Client) error {
 		{APIVersion: "v1", Kind: "ReplicationController", Name: "old"}, {APIVersion: "batch/v1", Kind: "Job", Name: "once"}, {APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db"},
 		{APIVersion: "apps/v1", Kind: "DaemonSet", Name: "log"}, {APIVersion: "argoproj.io/v1alpha1", Kind: "Rollout", Name: "rollout"}} {
 		ref.Controller = &yes
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", GenerateName: "p-", Name: "p-x7k2p", OwnerReferences: []metav1.OwnerReference{ref}}}
+		pod := &corev1.Pod{Namespace: "shop", GenerateName: "p-", Name: "p-x7k2p", OwnerReferences: []metav1.OwnerReference{ref}}
 		slot, err := owners.Slot(ctx, pod, []string{"data"})
 		if err == nil && slot.Name == "" && slot.Workload != "" {
 			_, err = owners.Replicas(ctx, "shop", slot)
@@ -170,7 +170,7 @@ func TestRBACMatchesRequests(t *testing.T) {
 	calls := map[string]func() error{
 		"ConfigMaps": func() error { _, err := c.ConfigMaps(ctx, "remora-system", "label"); return err },
 		"PutConfigMap": func() error {
-			return c.PutConfigMap(ctx, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "remora-system", Name: "node.new"}})
+			return c.PutConfigMap(ctx, &corev1.ConfigMap{Namespace: "remora-system", Name: "node.new"})
 		},
 		"WatchConfigMaps": func() error { return c.WatchConfigMaps(ctx, "remora-system", "label", ignore[corev1.ConfigMap]()) },
 		"WatchVolumes":    func() error { return c.WatchVolumes(ctx, "label", ignore[v1alpha1.VolumeObject]()) },
@@ -186,8 +186,8 @@ func TestRBACMatchesRequests(t *testing.T) {
 		"Record":          func() error { return c.Record(ctx, "n1", kube.Event{Namespace: "shop", Pod: "db-0"}) },
 		"EvictionHard":    func() error { _, err := c.EvictionHard(ctx, server.Listener.Addr().String()); return err },
 	}
-	for i := range reflect.TypeOf(c).NumMethod() {
-		name := reflect.TypeOf(c).Method(i).Name
+	for method := range reflect.TypeOf(c).Methods() {
+		name := method.Name
 		require.Contains(t, calls, name, "add the client's new method to this test")
 		require.NoError(t, calls[name](), name)
 	}

@@ -21,7 +21,7 @@ type Reservations struct {
 func (r Reservations) Reservations(ctx context.Context, name string) (*corev1.ConfigMap, error) {
 	m, err := classify(r.Client.core.ConfigMaps(r.Namespace).Get(ctx, name, metav1.GetOptions{}))
 	if errors.Is(err, ErrNotFound) {
-		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: r.Namespace, Name: name}}, nil
+		return &corev1.ConfigMap{Namespace: r.Namespace, Name: name}, nil
 	}
 	return m, err
 }

@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/golden"
 )
 
 func samples() golden.Samples {
-	o := &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data-db-0", UID: "u1"}}
+	o := &v1alpha1.VolumeObject{Namespace: "shop", Name: "data-db-0", UID: "u1"}
 	o.Set(v1alpha1.Volume{Generation: 7, Class: "replicated", Size: 1 << 30, Phase: v1alpha1.VolumeReady, Epoch: 256,
 		Incarnation: 256, OwnerPod: "db-0", OwnerUID: "p1", OwnerNode: "n1",
 		Members: []v1alpha1.Member{{Replica: "00000000000000a1", Node: "n1", Disk: "disk-0", Role: v1alpha1.RoleVoter}}})

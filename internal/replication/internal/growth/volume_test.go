@@ -82,7 +82,7 @@ func (v *volume) beginEpoch() cachefs.Config {
 	v.replayed = int(committed.Load())
 	name, salt := record.Name{Epoch: v.epoch, Incarnation: record.Incarnation(v.epoch)}, make([]byte, 8+seal.SaltSize)
 	meta.PutEpoch(salt, v.epoch)
-	require.NoError(t, v.group.BeginEpoch(t.Context(), &record.Record{Header: record.Header{Kind: record.Owner, Name: name},
+	require.NoError(t, v.group.BeginEpoch(t.Context(), &record.Record{Kind: record.Owner, Name: name,
 		Muts: []record.Mutation{{Key: meta.SaltKey(uint32(name.Incarnation)), Value: salt}}}))
 	return cachefs.Config{Log: meteredLog{v.group, &v.meter}, State: meteredState{v.group.Store(), v},
 		Epoch: name.Epoch, Incarnation: name.Incarnation, Session: uint64(v.epoch), NewSession: true, Size: 1 << 45,

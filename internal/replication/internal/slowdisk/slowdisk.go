@@ -50,7 +50,7 @@ type Detector struct{ members []*member }
 func (d *Detector) member(id uint64) *member {
 	i, found := slices.BinarySearchFunc(d.members, id, func(m *member, id uint64) int { return cmp.Compare(m.Member, id) })
 	if !found {
-		d.members = slices.Insert(d.members, i, &member{Disk: Disk{Member: id}})
+		d.members = slices.Insert(d.members, i, &member{Member: id})
 	}
 	return d.members[i]
 }

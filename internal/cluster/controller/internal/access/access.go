@@ -117,7 +117,7 @@ func (c *Client) Inventory(namespace, class string) *inventory.Client {
 		Tenant: namespace, Bucket: c.Bucket(namespace, class, bucket.Config{}),
 		Guard: protection.NewGuard(c.Live, namespace),
 		Writer: func(pack.Volume) catalogue.Writer {
-			return catalogue.Writer{SiteID: pack.SiteID{Cluster: c.State().Site}}
+			return catalogue.Writer{Cluster: c.State().Site}
 		},
 		Key: func(ctx context.Context, v inventory.Volume, wrapped [][]byte) ([]byte, error) {
 			return c.key(ctx, namespace, string(v.ID), wrapped)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -151,7 +150,7 @@ func (r *checker) checkBucket(ctx context.Context, class string) (problem string
 // publish updates the ConfigMap health.BucketChecks if a result has changed, and then records
 // events on the affected classes.
 func (r *checker) publish(ctx context.Context, problems map[string]string) error {
-	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}}
+	m := &corev1.ConfigMap{Namespace: v1alpha1.KeysNamespace, Name: health.BucketChecks}
 	err := client.IgnoreNotFound(r.Cached.Get(ctx, client.ObjectKeyFromObject(m), m))
 	before := m.Data
 	if err != nil || maps.Equal(before, problems) {

@@ -30,9 +30,9 @@ func newChecker(t *testing.T, bucket v1alpha1.BucketSpec) *checker {
 	state := func() *rules.State {
 		return &rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{"backed": {ClusterPolicy: v1alpha1.ClusterPolicy{Bucket: bucket}}}}
 	}
-	return &checker{Config: Config{Live: api, Cached: api, State: state, Access: &access.Client{Live: api, State: state},
+	return &checker{Live: api, Cached: api, State: state, Access: &access.Client{Live: api, State: state},
 		Record: func(context.Context, string, rules.Event) {}, Up: NewMetric(prometheus.NewRegistry()),
-		Protection: NewProtectionMetric(prometheus.NewRegistry()), Remaining: NewMoveMetric(prometheus.NewRegistry())}}
+		Protection: NewProtectionMetric(prometheus.NewRegistry()), Remaining: NewMoveMetric(prometheus.NewRegistry())}
 }
 
 func newClass() *unstructured.Unstructured {

@@ -37,7 +37,7 @@ func (r *checker) protectionOf(class string, current v1alpha1.BucketSpec) protec
 	if last, ok := stored.(protection); ok && last.of == current {
 		return last
 	}
-	return protection{Protection: bucket.Protection{State: bucket.ProtectionUnknown, Detail: "it has not been checked yet"}}
+	return protection{State: bucket.ProtectionUnknown, Detail: "it has not been checked yet"}
 }
 
 // checkProtection checks a usable bucket if that is due, and records an event if it has become unprotected.

@@ -204,5 +204,5 @@ func replaceError(status **snapv1.VolumeSnapshotError, err error) bool {
 // event records an event on the VolumeSnapshot of a content.
 func (r *Contents) event(ctx context.Context, c *snapv1.VolumeSnapshotContent, e rules.Event) {
 	ref := c.Spec.VolumeSnapshotRef
-	r.Record(ctx, &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}, e)
+	r.Record(ctx, &snapv1.VolumeSnapshot{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}, e)
 }

@@ -54,7 +54,7 @@ func (r *GroupContents) Reconcile(ctx context.Context, req reconcile.Request) (r
 		return reconcile.Result{}, ctx.Err()
 	}
 	if ref := c.Spec.VolumeGroupSnapshotRef; replaceError(&c.Status.Error, err) {
-		r.Record(ctx, &groupv1.VolumeGroupSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}},
+		r.Record(ctx, &groupv1.VolumeGroupSnapshot{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID},
 			rules.Event{Warning: true, Reason: "SnapshotFailed", Message: *c.Status.Error.Message})
 	}
 	if reflect.DeepEqual(before, c.Status) {

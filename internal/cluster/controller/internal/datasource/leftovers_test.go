@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/rules"
@@ -98,7 +97,7 @@ func TestASnapshotThatIsImportedDuringItsDeletionIsDeleted(t *testing.T) {
 	w := newWorld(t)
 	cfg := w.Config
 	cfg.Inventory = func(namespace, class string) *inventory.Client {
-		w.create(&v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "imported"}})
+		w.create(&v1alpha1.Snapshot{Namespace: "prod", Name: "imported"})
 		return w.Inventory(namespace, class)
 	}
 	require.NoError(t, cfg.deleteSnapshot(t.Context(), pvc.SnapshotHandle{Namespace: "prod", Class: "backed", Name: "imported"}))

@@ -56,5 +56,5 @@ func (c *Config) awaitCRD(ctx context.Context, list client.ObjectList) bool {
 
 // contentName maps a Snapshot to the content that has its name.
 func contentName(_ context.Context, o *v1alpha1.Snapshot) []reconcile.Request {
-	return []reconcile.Request{{NamespacedName: client.ObjectKey{Name: o.Name}}}
+	return []reconcile.Request{{Name: o.Name}}
 }

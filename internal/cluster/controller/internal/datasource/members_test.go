@@ -8,7 +8,6 @@ import (
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -23,7 +22,7 @@ func TestAGroupWithoutAContentIsDeletedWithItsLastMember(t *testing.T) {
 	in := w.Inventory("prod", "")
 	require.NoError(t, in.Add(t.Context(), inventory.Group{Name: group, Time: time.Now(),
 		Members: []inventory.Member{{ID: "source", Number: 1}, {ID: "other", Number: 1}}}))
-	w.create(&v1alpha1.Snapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: group}})
+	w.create(&v1alpha1.Snapshot{Namespace: "prod", Name: group})
 	release := func(member string, policy snapv1.DeletionPolicy) {
 		w.addContent(member, uid, snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("prod/backed/" + group + "/" + member)})
 		w.deleteNamedContent(member, policy)
@@ -34,7 +33,7 @@ func TestAGroupWithoutAContentIsDeletedWithItsLastMember(t *testing.T) {
 		return inv.Group(group) != nil && !inv.Group(group).Deleting
 	}
 
-	own := &groupv1.VolumeGroupSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: group},
+	own := &groupv1.VolumeGroupSnapshotContent{Name: group,
 		Spec: groupv1.VolumeGroupSnapshotContentSpec{Driver: pvc.Driver, VolumeGroupSnapshotRef: corev1.ObjectReference{Namespace: "prod", UID: uid}}}
 	w.create(own)
 	release("other", snapv1.VolumeSnapshotContentDelete)

@@ -14,7 +14,6 @@ import (
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -149,7 +148,7 @@ func recordState(t *testing.T) *recording {
 			r.Tombstone = volume.Tombstone{Volume: o, Until: time.Now().AddDate(100, 0, 0)}.ConfigMap("")
 			continue
 		}
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name}}
+		claim := &corev1.PersistentVolumeClaim{Namespace: key.Namespace, Name: key.Name}
 		r.Volumes, r.ColdBuckets = append(r.Volumes, o), append(r.ColdBuckets, volume.ColdBucket(o.Status.Cold))
 		r.PersistentVolumes = append(r.PersistentVolumes, pvc.NewPersistentVolume(key.Name, o, claim, corev1.PersistentVolumeReclaimDelete))
 	}

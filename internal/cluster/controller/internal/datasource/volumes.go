@@ -199,8 +199,8 @@ func (r *Volumes) warn(ctx context.Context, o *v1alpha1.VolumeObject, reason str
 
 // event records an event on the claim of a Volume.
 func (r *Volumes) event(ctx context.Context, o *v1alpha1.VolumeObject, e rules.Event) {
-	r.Record(ctx, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Spec.Claim,
-		UID: types.UID(o.Labels[pvc.LabelUID])}}, e)
+	r.Record(ctx, &corev1.PersistentVolumeClaim{Namespace: o.Namespace, Name: o.Spec.Claim,
+		UID: types.UID(o.Labels[pvc.LabelUID])}, e)
 }
 
 // progress records which slow step a claim is waiting for.

@@ -15,7 +15,6 @@ import (
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/types"
@@ -87,8 +86,8 @@ func newWorld(t *testing.T) *world {
 				}}
 		}}
 	w.upload("source", content)
-	w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "prod"}})
-	w.create(&snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "monday", UID: uid},
+	w.create(&corev1.Namespace{Name: "prod"})
+	w.create(&snapv1.VolumeSnapshot{Namespace: "prod", Name: "monday", UID: uid,
 		Status: &snapv1.VolumeSnapshotStatus{BoundVolumeSnapshotContentName: new(content)}})
 	w.addContent(content, uid, snapv1.VolumeSnapshotContentSource{SnapshotHandle: new("prod/backed/" + content)})
 	require.True(t, needs.ContentReady(w.reconcileContent(content)), w.events)
@@ -134,13 +133,13 @@ func get[T client.Object](w *world, namespace, name string, o T) T {
 }
 
 func (w *world) addContent(name string, of types.UID, source snapv1.VolumeSnapshotContentSource) {
-	w.create(&snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{contentFinalizer}},
+	w.create(&snapv1.VolumeSnapshotContent{Name: name, Finalizers: []string{contentFinalizer},
 		Spec: snapv1.VolumeSnapshotContentSpec{Driver: pvc.Driver, DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
 			VolumeSnapshotRef: corev1.ObjectReference{Namespace: "prod", UID: of}, Source: source}})
 }
 
 func (w *world) reconcileContent(name string) *snapv1.VolumeSnapshotContent {
-	_, err := (&Contents{Config: w.Config}).Reconcile(w.t.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: name}})
+	_, err := (&Contents{Config: w.Config}).Reconcile(w.t.Context(), reconcile.Request{Name: name})
 	require.NoError(w.t, err)
 	return get(w, "", name, &snapv1.VolumeSnapshotContent{})
 }

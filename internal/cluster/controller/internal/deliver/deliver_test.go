@@ -46,8 +46,8 @@ func newWorld(t *testing.T, change func(*v1alpha1.VolumeObject)) *world {
 	o.Status.KeyID = keys.ID()
 	change(o)
 	api := fake.NewClientBuilder().WithScheme(scheme).WithObjects(o).Build()
-	w := &world{t: t, o: o, deliverer: &deliverer{seed: maphash.MakeSeed(), Config: Config{Live: api, Cached: api, Namespace: system,
-		Identity: delivery.NewIdentity([]byte("seed")), Refusals: prometheus.NewCounter(prometheus.CounterOpts{Name: "refusals"})}},
+	w := &world{t: t, o: o, deliverer: &deliverer{seed: maphash.MakeSeed(), Live: api, Cached: api, Namespace: system,
+		Identity: delivery.NewIdentity([]byte("seed")), Refusals: prometheus.NewCounter(prometheus.CounterOpts{Name: "refusals"})},
 		state: &rules.State{Volumes: []*v1alpha1.VolumeObject{o}, Tenants: map[string]*corev1.Namespace{
 			"shop": {ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.Unix(1e9, 0)}}}}}
 	for _, node := range []string{"n1", "n2", "n3", "n4"} {
@@ -101,7 +101,7 @@ func TestOnlyReplicasGetTheKeyAndTheCredentials(t *testing.T) {
 	})
 	w.storeKey("shop", w.o.ID(), time.Now())
 	w.state.Buckets = map[string]rules.ClassBucket{"backed": {Wanted: v1alpha1.BucketSpec{URL: "s3://b", Secret: "bucket"}}}
-	require.NoError(t, w.Live.Create(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: system, Name: "bucket"},
+	require.NoError(t, w.Live.Create(t.Context(), &corev1.Secret{Namespace: system, Name: "bucket",
 		Data: delivery.Data{"AWS_ACCESS_KEY_ID": []byte("a"), "unrelated": []byte("b")}}))
 	for item, want := range map[delivery.Item]delivery.Data{delivery.Key.Of("shop", w.o.ID()): volumekey.Plain([]byte(key)),
 		delivery.Credentials.Of(system, "bucket"): {"AWS_ACCESS_KEY_ID": []byte("a")}} {
@@ -153,7 +153,7 @@ func TestSourceKeys(t *testing.T) {
 	public, file, err := recoverykey.Generate()
 	require.NoError(t, err)
 	require.NoError(t, w.Live.Create(t.Context(), &corev1.Secret{Data: delivery.Data{"recovery.key": file},
-		ObjectMeta: metav1.ObjectMeta{Namespace: system, Name: recoverykey.Secret}}))
+		Namespace: system, Name: recoverykey.Secret}))
 	gets := func(node, id, wrappedFor string) bool {
 		wrapped, err := public.Wrap(wrappedFor, id, []byte(key))
 		require.NoError(t, err)

@@ -74,7 +74,7 @@ func TestEveryTaskCountsForItsTenant(t *testing.T) {
 	r := &Set{Cached: objectsOfShop{}}
 	at, object := location{"shop", "backed"}, client.ObjectKey{Namespace: "shop", Name: "db"}
 	for _, key := range []any{at, keyrotation.Rotation{Namespace: "shop"}, pvc.Handle{Namespace: "shop"}, object, reconcile.Request{NamespacedName: object},
-		reconcile.Request{NamespacedName: client.ObjectKey{Name: "content"}}, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: "tombstone"}} {
+		reconcile.Request{Name: "content"}, client.ObjectKey{Namespace: v1alpha1.KeysNamespace, Name: "tombstone"}} {
 		require.Equal(t, "shop", r.tenantOf(t.Context(), key), "%#v", key)
 	}
 }

@@ -54,7 +54,7 @@ func requestsOfPod(pod *corev1.Pod) (all []needs.Request) {
 		return nil
 	}
 	uses := spec.BucketUsesOf(pod)
-	for _, name := range strings.Fields(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
+	for name := range strings.FieldsSeq(strings.ReplaceAll(pod.Annotations[spec.KeyVolumes], ",", " ")) {
 		if from := uses[name].From; from != "" {
 			all = append(all, needs.Request{By: needs.Dependent{Kind: needs.KindPod, Namespace: pod.Namespace, Name: pod.Name},
 				From: from, Volume: name + "-" + pod.Name})

@@ -39,8 +39,8 @@ func newPair(t *testing.T, request string, leader, follower v1alpha1.RevertPhase
 		require.NoError(t, api.Create(t.Context(), o))
 		state.Volumes = append(state.Volumes, o)
 	}
-	return &Reconciler{Config: Config{Live: api, Cached: api, State: func() *rules.State { return state },
-		Record: func(context.Context, rules.Object, rules.Event) {}}}
+	return &Reconciler{Live: api, Cached: api, State: func() *rules.State { return state },
+		Record: func(context.Context, rules.Object, rules.Event) {}}
 }
 
 func reconcileLeader(t *testing.T, r *Reconciler) {

@@ -108,7 +108,7 @@ func (r *rewrapper) publish(ctx context.Context, outcome rules.Event) error {
 	if outcome.Warning {
 		problem = outcome.Message
 	}
-	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: r.Namespaces[1], Name: health.KeyServiceCheck}}
+	m := &corev1.ConfigMap{Namespace: r.Namespaces[1], Name: health.KeyServiceCheck}
 	_, err := controllerutil.CreateOrUpdate(ctx, r.Live, m, func() error {
 		m.Data = map[string]string{health.KeyServiceProblem: problem}
 		return nil
@@ -272,7 +272,7 @@ func (r *rewrapper) rewrapped(ctx context.Context, secrets *[2]corev1.Secret) (*
 		}
 	}
 	next := &corev1.Secret{Type: backup.Type,
-		ObjectMeta: metav1.ObjectMeta{Name: backup.Name, Labels: backup.Labels, Annotations: backup.Annotations}}
+		Name: backup.Name, Labels: backup.Labels, Annotations: backup.Annotations}
 	// kubectl apply, as used to restore a key, stores a copy of the data there.
 	delete(next.Annotations, corev1.LastAppliedConfigAnnotation)
 	return next, r.Service.Write(ctx, next, key)

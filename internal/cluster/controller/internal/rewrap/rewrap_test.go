@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	clienttesting "k8s.io/client-go/testing"
@@ -59,7 +58,7 @@ func newWorld(t *testing.T) *world {
 	w.Config = Config{Live: objects, Cached: objects, Namespaces: [2]string{"system", "keys"},
 		Metrics: NewMetrics(prometheus.NewRegistry()), Logger: slog.New(slog.DiscardHandler)}
 	for _, namespace := range w.Namespaces {
-		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "volume-1"}}
+		s := &corev1.Secret{Namespace: namespace, Name: "volume-1"}
 		require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
 		require.NoError(t, objects.Create(t.Context(), s))
 	}
@@ -128,7 +127,7 @@ func TestTheKeyOfARestoreInProgressIsRewrapped(t *testing.T) {
 	restoring := &v1alpha1.VolumeObject{Status: v1alpha1.VolumeObjectStatus{ID: "2", AssignedNode: "n1"}}
 	unencrypted := &v1alpha1.VolumeObject{Status: v1alpha1.VolumeObjectStatus{ID: "3", AssignedNode: "n1"}}
 	w.state.Volumes = []*v1alpha1.VolumeObject{restoring, unencrypted}
-	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-2"}}
+	s := &corev1.Secret{Namespace: "system", Name: "volume-2"}
 	require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
 	require.NoError(t, w.Live.Create(t.Context(), s))
 
@@ -141,9 +140,9 @@ func TestTheKeyOfARestoreInProgressIsRewrapped(t *testing.T) {
 func TestAKeyThatTheCacheLacksIsRewrapped(t *testing.T) {
 	w := newWorld(t)
 	require.Equal(t, "KeysRewrapped", w.reason())
-	require.NoError(t, w.Live.Create(t.Context(), &v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "new"},
+	require.NoError(t, w.Live.Create(t.Context(), &v1alpha1.VolumeObject{Namespace: "shop", Name: "new",
 		Status: v1alpha1.VolumeObjectStatus{ID: "2", KeyID: "key"}}))
-	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-2"}}
+	s := &corev1.Secret{Namespace: "system", Name: "volume-2"}
 	require.NoError(t, w.Service.Write(t.Context(), s, []byte(key)))
 	require.NoError(t, w.Live.Create(t.Context(), s))
 
@@ -156,7 +155,7 @@ func TestAKeyThatTheCacheLacksIsRewrapped(t *testing.T) {
 func TestAKeyThatIsBeingDeletedIsNotRecreated(t *testing.T) {
 	w := newWorld(t)
 	require.Equal(t, "KeysRewrapped", w.reason())
-	require.NoError(t, w.Live.Delete(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "system", Name: "volume-1"}}))
+	require.NoError(t, w.Live.Delete(t.Context(), &corev1.Secret{Namespace: "system", Name: "volume-1"}))
 	w.server.Change(func(s *transittest.State) { s.Version = 2 })
 	require.Equal(t, "KeysRewrapped", w.reason())
 	require.Equal(t, []volumekey.Version{"transit/remora vault:v2"}, w.stored())

@@ -6,7 +6,6 @@ import (
 	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -178,6 +177,6 @@ func (w *world) pickAnnotated() *appsv1.StatefulSet {
 }
 
 func newVolumeSnapshot(namespace, name string) *snapv1.VolumeSnapshot {
-	return &snapv1.VolumeSnapshot{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name,
-		Finalizers: []string{snapshotProtection}}}
+	return &snapv1.VolumeSnapshot{Namespace: namespace, Name: name,
+		Finalizers: []string{snapshotProtection}}
 }

@@ -54,8 +54,8 @@ func newRecoveryKey() string {
 func (w *world) installClasses(adjust func(*v1alpha1.VolumeClass, *storagev1.StorageClass)) {
 	w.admin.recoveryKey = newRecoveryKey()
 	for _, url := range []string{oneOf(w, firstBucket, firstBucket, firstBucket, ""), oneOf(w, firstBucket, secondBucket, "")} {
-		class := &v1alpha1.VolumeClass{TypeMeta: metav1.TypeMeta{APIVersion: v1alpha1.APIVersion,
-			Kind: v1alpha1.KindVolumeClass},
+		class := &v1alpha1.VolumeClass{APIVersion: v1alpha1.APIVersion,
+			Kind:       v1alpha1.KindVolumeClass,
 			ObjectMeta: named("", w.newName("class"))}
 		if w.standbys {
 			url = firstBucket

@@ -31,7 +31,7 @@ func (w *world) newClaim(namespace, class string, size int64) *corev1.Persistent
 		mode = corev1.ReadWriteMany
 	}
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: w.newName("claim"), Finalizers: []string{claimProtection}},
+		Namespace: namespace, Name: w.newName("claim"), Finalizers: []string{claimProtection},
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class, VolumeMode: w.volumeMode(),
 			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(size)}}}
@@ -58,7 +58,7 @@ func (w *world) createWorkload(namespace, claim, class string, replicas int32) *
 		pod.Annotations = map[string]string{spec.KeyVolumes: annotatedVolume, annotationClass: class}
 	} else {
 		pod.Spec.Volumes = []corev1.Volume{{Name: annotatedVolume,
-			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}}
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
 	}
 	w.create(set)
 	return set

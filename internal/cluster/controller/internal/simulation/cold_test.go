@@ -62,7 +62,7 @@ func (n *node) restore(r *record) error {
 	if lazy && !o.Status.Cold.Bound() {
 		return nil // the sidecar waits for the binding
 	}
-	p := &replica{filled: true, state: state{version: s.version}}
+	p := &replica{filled: true, version: s.version}
 	if lazy {
 		if err := n.adoptOrigin(o, p, ref, o.ID(), w.sometime()); err != nil {
 			return err

@@ -18,7 +18,6 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/controller"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/access"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/workers"
-	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -60,8 +59,8 @@ func (w *world) startController() {
 	w.controller, w.changed = c, true
 	w.log("the controller starts")
 	cfg := controller.Config{Namespace: system, Pod: controllerPod, Logger: slog.New(slog.DiscardHandler),
-		Config: rules.Config{LostAfter: 20 * time.Second, FailoverEvery: time.Minute, ReplaceAfter: 2 * time.Minute,
-			DrainedAfter: 3 * time.Minute, GarbageAfter: time.Minute, Rebalance: w.moves.policy}}
+		LostAfter: 20 * time.Second, FailoverEvery: time.Minute, ReplaceAfter: 2 * time.Minute,
+		DrainedAfter: 3 * time.Minute, GarbageAfter: time.Minute, Rebalance: w.moves.policy}
 	in := controller.Environment{Live: liveClient{incarnation: c}, NewCache: c.newCache, Keys: c.keys(),
 		Reports: c.reports, Pause: c.pause,
 		Connections: controller.Connections{Schedule: c.add,
@@ -196,7 +195,7 @@ func (w *world) settleController() bool {
 	for _, name := range slices.Sorted(maps.Keys(c.added)) {
 		t := c.tasks[name]
 		if t == nil {
-			t = &task{Task: c.added[name], process: process{name: name}}
+			t = &task{Task: c.added[name], name: name}
 			c.tasks[name] = t
 		}
 		if t.idleRuns, t.again = 0, t.running; !t.running {

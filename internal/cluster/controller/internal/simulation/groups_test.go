@@ -35,7 +35,7 @@ func (w *world) takeGroupSnapshot() bool {
 	w.serial++
 	uid := fmt.Sprintf("%08x-0000-4000-8000-000000000000", w.serial)
 	w.create(&groupv1.VolumeGroupSnapshotContent{
-		ObjectMeta: metav1.ObjectMeta{Name: pvc.GroupContentPrefix + uid, Finalizers: []string{groupContentProtection}},
+		Name: pvc.GroupContentPrefix + uid, Finalizers: []string{groupContentProtection},
 		Spec: groupv1.VolumeGroupSnapshotContentSpec{Driver: pvc.Driver, DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
 			VolumeGroupSnapshotRef: corev1.ObjectReference{Namespace: first.Namespace, Name: uid, UID: types.UID(uid)},
 			Source:                 groupv1.VolumeGroupSnapshotContentSource{VolumeHandles: []string{w.handleOfClaim(first).String(), w.handleOfClaim(second).String()}}}})

@@ -81,8 +81,8 @@ func (w *world) syncNodeObjects() {
 		}
 		switch o := find[*corev1.Node](w.api.objects, "", n.name); {
 		case o == nil:
-			w.create(&corev1.Node{Spec: want, ObjectMeta: metav1.ObjectMeta{Name: n.name,
-				Labels: map[string]string{corev1.LabelHostname: n.name, corev1.LabelTopologyZone: n.zone}}})
+			w.create(&corev1.Node{Spec: want, Name: n.name,
+				Labels: map[string]string{corev1.LabelHostname: n.name, corev1.LabelTopologyZone: n.zone}})
 		case o.Spec.Unschedulable != want.Unschedulable || !slices.Equal(o.Spec.Taints, want.Taints):
 			edit(w, o, func(o *corev1.Node) { o.Spec = want })
 		}

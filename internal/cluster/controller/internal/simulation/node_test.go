@@ -121,8 +121,8 @@ func (n *node) turn() {
 	if contact := find[*corev1.ConfigMap](n.w.api.objects, system, name); contact != nil {
 		n.publishBlocked(contact)
 	} else {
-		n.w.create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: system, Name: name,
-			Labels: map[string]string{health.LabelContact: ""}}})
+		n.w.create(&corev1.ConfigMap{Namespace: system, Name: name,
+			Labels: map[string]string{health.LabelContact: ""}})
 	}
 	n.syncRecords()
 	n.runKubelet()
@@ -306,7 +306,7 @@ func (n *node) warn(about client.Object, reason string, err error) {
 			return
 		}
 	}
-	n.w.recordEvent(&corev1.Event{ObjectMeta: metav1.ObjectMeta{Namespace: about.GetNamespace()},
+	n.w.recordEvent(&corev1.Event{Namespace: about.GetNamespace(),
 		InvolvedObject: corev1.ObjectReference{Name: about.GetName(), UID: about.GetUID()},
 		Type:           corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf("node %s: %v", n.name, err),
 		LastTimestamp: metav1.Now()})

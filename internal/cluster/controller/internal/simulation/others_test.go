@@ -65,7 +65,7 @@ func (w *world) storeInOtherCluster() bool {
 	to := &catalogue.Client{Bucket: b.direct, Volume: pack.Volume(o.ID()), Keys: sealKeys(key, b.namespace), Now: time.Now}
 	g := inventory.Group{Name: w.newName("theirs"), Schedule: s.Labels[v1alpha1.LabelSchedule], Time: time.Now(),
 		Members: []inventory.Member{{Volume: o.Name, ID: to.Volume, Number: 1, Time: time.Now()}}}
-	must(w.upload(o, to, &frozenState{state: state{epoch: 1}, name: g.Name, size: gibibyte, time: g.Time}))
+	must(w.upload(o, to, &frozenState{epoch: 1, name: g.Name, size: gibibyte, time: g.Time}))
 	must(in.Register(w.ctx, inventory.Volume{Name: o.Name, ID: to.Volume, KeyID: to.Keys.ID()}, w.admin.recoveryKey))
 	must(in.Add(w.ctx, g))
 	w.others.elsewhere, w.changed = append(w.others.elsewhere, storedElsewhere{b, g}), true
@@ -136,7 +136,7 @@ func (w *world) replaceNamespace(name string) {
 	}
 	old := find[*corev1.Namespace](w.api.objects, "", name)
 	w.remove(old)
-	next := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: old.Labels, Annotations: map[string]string{}}}
+	next := &corev1.Namespace{Name: name, Labels: old.Labels, Annotations: map[string]string{}}
 	for _, key := range []string{v1alpha1.AnnotationCloneTo, v1alpha1.AnnotationHandOverTo} {
 		next.Annotations[key] = old.Annotations[key]
 	}

@@ -54,7 +54,7 @@ func (w *world) createContent(s *snapv1.VolumeSnapshot) {
 }
 
 func newContent(name string, of *snapv1.VolumeSnapshot, policy snapv1.DeletionPolicy) *snapv1.VolumeSnapshotContent {
-	return &snapv1.VolumeSnapshotContent{ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: []string{contentProtection}},
+	return &snapv1.VolumeSnapshotContent{Name: name, Finalizers: []string{contentProtection},
 		Spec: snapv1.VolumeSnapshotContentSpec{Driver: pvc.Driver, DeletionPolicy: policy,
 			VolumeSnapshotRef: corev1.ObjectReference{Namespace: of.Namespace, Name: of.Name}}}
 }

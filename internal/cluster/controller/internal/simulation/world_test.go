@@ -110,10 +110,10 @@ func (w *world) stepDuration() time.Duration {
 func (w *world) install(adjust func(*v1alpha1.VolumeClass, *storagev1.StorageClass)) {
 	w.create(&corev1.Namespace{ObjectMeta: named("", metav1.NamespaceSystem)})
 	for _, name := range []string{"shop", "lab"} {
-		w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
+		w.create(&corev1.Namespace{Name: name,
 			Labels: map[string]string{spec.Domain + "/injection": "enabled"},
 			Annotations: map[string]string{v1alpha1.AnnotationCloneTo: "*",
-				v1alpha1.AnnotationHandOverTo: map[string]string{grantor: "*"}[name]}}})
+				v1alpha1.AnnotationHandOverTo: map[string]string{grantor: "*"}[name]}})
 	}
 	w.create(&policyv1.PodDisruptionBudget{ObjectMeta: named(system, rules.Guard)})
 	own := &corev1.Pod{ObjectMeta: named(system, controllerPod), Spec: corev1.PodSpec{Containers: []corev1.Container{{}}}}

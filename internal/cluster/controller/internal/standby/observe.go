@@ -29,7 +29,7 @@ func (s *step) open(ctx context.Context) (*catalogue.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		catalog.Writer, s.catalog = catalogue.Writer{SiteID: pack.SiteID{Token: s.token, Cluster: s.state.Site}}, catalog
+		catalog.Writer, s.catalog = catalogue.Writer{Token: s.token, Cluster: s.state.Site}, catalog
 	}
 	return s.catalog, nil
 }

@@ -84,7 +84,7 @@ func (c *cluster) catalog(keys *seal.Keys) *catalogue.Client {
 func (c *cluster) inventory(_, _ string) *inventory.Client {
 	return &inventory.Client{Bucket: c.bucket, Tenant: "shop",
 		Key:    func(context.Context, inventory.Volume, [][]byte) ([]byte, error) { return c.key, nil },
-		Writer: func(pack.Volume) catalogue.Writer { return catalogue.Writer{SiteID: pack.SiteID{Cluster: c.name}} }}
+		Writer: func(pack.Volume) catalogue.Writer { return catalogue.Writer{Cluster: c.name} }}
 }
 
 // stored returns the catalog, for the oracle.
@@ -108,10 +108,10 @@ func (c *cluster) state() *rules.State {
 
 func (c *cluster) reconcile() {
 	if c.controller == nil {
-		c.controller = &standby.Reconciler{Config: standby.Config{Live: c, Cached: c, State: c.state, Inventory: c.inventory,
+		c.controller = &standby.Reconciler{Live: c, Cached: c, State: c.state, Inventory: c.inventory,
 			Record: func(_ context.Context, _ rules.Object, e rules.Event) {
 				c.note(c, "event "+e.Reason, errors.New(e.Message))
-			}}}
+			}}
 	}
 	if c.process("reconcile", interleaved, func(ctx context.Context) error {
 		_, err := c.controller.Reconcile(ctx, client.ObjectKeyFromObject(c.object))

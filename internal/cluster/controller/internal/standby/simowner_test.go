@@ -73,7 +73,7 @@ func (c *cluster) beginEpoch(o *owner) record.Name {
 	name := record.Name{Epoch: record.Epoch(st.Epoch), Incarnation: record.Incarnation(st.Incarnation)}
 	meta.PutEpoch(salt, name.Epoch)
 	binary.BigEndian.PutUint64(salt[8:], c.rng.Uint64())
-	c.must(o.apply(&record.Record{Header: record.Header{Kind: record.Owner, Name: name}, Muts: []record.Mutation{{Key: meta.SaltKey(st.Incarnation), Value: salt}}}))
+	c.must(o.apply(&record.Record{Kind: record.Owner, Name: name, Muts: []record.Mutation{{Key: meta.SaltKey(st.Incarnation), Value: salt}}}))
 	return name
 }
 

@@ -222,8 +222,8 @@ func (s *step) write(ctx context.Context, was *v1alpha1.VolumeObject) error {
 	if s.event.Reason != "" && s.o.Spec.Claim == "" {
 		s.Record(ctx, s.o, s.event)
 	} else if s.event.Reason != "" {
-		s.Record(ctx, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: s.o.Namespace, Name: s.o.Spec.Claim,
-			UID: types.UID(s.o.Labels[pvc.LabelUID])}}, s.event)
+		s.Record(ctx, &corev1.PersistentVolumeClaim{Namespace: s.o.Namespace, Name: s.o.Spec.Claim,
+			UID: types.UID(s.o.Labels[pvc.LabelUID])}, s.event)
 	}
 	if s.event.Reason == ReasonPromoted || s.event.Reason == ReasonSuperseded {
 		return s.replacePods(ctx, was)

@@ -126,7 +126,7 @@ func (r *reporter) round(ctx context.Context, s *claims.State) (diagnosed time.D
 	if err := writes.Wait(); err != nil {
 		return diagnosed, err
 	}
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: s.OwnNamespace, Name: v1alpha1.ReportLease}}
+	lease := &coordinationv1.Lease{Namespace: s.OwnNamespace, Name: v1alpha1.ReportLease}
 	_, err = controllerutil.CreateOrUpdate(ctx, r.Live, lease, func() error {
 		lease.Spec.RenewTime = new(metav1.NowMicro())
 		return nil
@@ -138,7 +138,7 @@ func (r *reporter) round(ctx context.Context, s *claims.State) (diagnosed time.D
 func (r *reporter) publish(ctx context.Context, s *claims.State, t *tenant, stored *v1alpha1.StorageReport) error {
 	report := stored.DeepCopy()
 	if stored == nil {
-		report = &v1alpha1.StorageReport{ObjectMeta: metav1.ObjectMeta{Namespace: t.Name, Name: v1alpha1.ReportName}}
+		report = &v1alpha1.StorageReport{Namespace: t.Name, Name: v1alpha1.ReportName}
 		if err := r.Live.Create(ctx, report); err != nil {
 			return ignoreOutdated(err)
 		}

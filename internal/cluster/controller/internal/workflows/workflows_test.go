@@ -50,8 +50,8 @@ func (w *world) pass(second int64) {
 
 func (w *world) pod(second int64, uid types.UID, deleted bool, reached corev1.PodConditionType) {
 	w.Pod(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{UID: uid, CreationTimestamp: metav1.NewTime(at(second)), Annotations: map[string]string{spec.KeyStatus: "{}"}},
-		Status:     corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{{Type: reached, Status: corev1.ConditionTrue}}},
+		UID: uid, CreationTimestamp: metav1.NewTime(at(second)), Annotations: map[string]string{spec.KeyStatus: "{}"},
+		Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{{Type: reached, Status: corev1.ConditionTrue}}},
 	}, deleted, at(second))
 }
 

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/cluster/node/ledger"
@@ -201,6 +200,6 @@ func (b *Book) Publish(ctx context.Context) error {
 	if written {
 		return nil
 	}
-	return b.cfg.API.PutConfigMap(ctx, &corev1.ConfigMap{Data: own.Data(), ObjectMeta: metav1.ObjectMeta{
-		Namespace: b.cfg.Namespace, Name: health.ContactName(own.Node), Labels: map[string]string{health.LabelContact: ""}}})
+	return b.cfg.API.PutConfigMap(ctx, &corev1.ConfigMap{Data: own.Data(),
+		Namespace: b.cfg.Namespace, Name: health.ContactName(own.Node), Labels: map[string]string{health.LabelContact: ""}})
 }

@@ -76,7 +76,7 @@ type Disk struct {
 
 // New returns a Set. It accesses no disk but the data directory.
 func New(cfg Config) *Set {
-	root := &Disk{Spec: Spec{Path: cfg.Root}, listed: len(cfg.Disks) == 0}
+	root := &Disk{Path: cfg.Root, listed: len(cfg.Disks) == 0}
 	root.volatile = cfg.Volatile != nil && cfg.Volatile(cfg.Root)
 	s := &Set{cfg: cfg, disks: []*Disk{root}}
 	for _, spec := range cfg.Disks {

@@ -42,7 +42,7 @@ func New(arrived func()) *Mailbox { return &Mailbox{arrived: arrived} }
 // Send keeps a request until its response arrives or ctx is canceled.
 func (m *Mailbox) Send(ctx context.Context, to Recipient, route snapshotapi.Route) (podsocket.Response, error) {
 	p := pending{to: to, response: make(chan podsocket.Response, 1),
-		Request: podsocket.Request{ID: rand.Text(), Route: route, Traceparent: telemetry.Traceparent(ctx)}}
+		ID: rand.Text(), Route: route, Traceparent: telemetry.Traceparent(ctx)}
 	m.mu.Lock()
 	m.pending = append(m.pending, p)
 	m.mu.Unlock()

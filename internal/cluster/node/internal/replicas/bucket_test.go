@@ -18,7 +18,6 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/controllerapi"
-	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume/health"
 )
@@ -101,7 +100,7 @@ func TestOnlyControllerCanCallSidecars(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "/snapshots", view.Requests[0].Path)
 		require.Empty(t, w.s.mailbox.For("other", nil))
-		handler.Respond(podsocket.Response{ID: view.Requests[0].ID, Reply: snapshotapi.Reply{Code: http.StatusConflict}})
+		handler.Respond(podsocket.Response{ID: view.Requests[0].ID, Code: http.StatusConflict})
 		require.Contains(t, <-answered, `"code":409`)
 		require.Empty(t, w.s.mailbox.For(owner.UID, nil))
 	})

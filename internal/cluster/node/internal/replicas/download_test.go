@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
-	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/report"
 )
@@ -18,7 +17,7 @@ func TestEventsOfADownload(t *testing.T) {
 	h := w.s.PodHandler(owner, nil)
 	send := func(d report.Download) []kube.Event {
 		events = nil
-		h.Report(health.Process{Replicas: []health.Replica{{Hosted: status.Hosted{Volume: "data-db-0", ID: here, Download: &d}}}})
+		h.Report(health.Process{Replicas: []health.Replica{{Volume: "data-db-0", ID: here, Download: &d}}})
 		return events
 	}
 	d := report.Download{Total: 1000 << 20, FromBucket: true, Rate: 20 << 20, ETASeconds: 50}

@@ -75,7 +75,7 @@ func (s *Service) Health() health.Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key := range s.missing {
-		n.Replicas[key] = health.Replica{Hosted: status.Hosted{State: status.Missing}}
+		n.Replicas[key] = health.Replica{State: status.Missing}
 	}
 	return n
 }

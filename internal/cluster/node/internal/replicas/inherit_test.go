@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -35,7 +34,7 @@ func TestARestoreLearnsWhichVolumeHasAName(t *testing.T) {
 	w.Object.UID, w.Object.Status.ID, w.Object.Status.Phase = "new", "new", v1alpha1.VolumePending
 	w.kept()
 	object := func(name, id string) v1alpha1.VolumeObject {
-		return v1alpha1.VolumeObject{ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(id)}}
+		return v1alpha1.VolumeObject{Name: name, UID: types.UID(id)}
 	}
 	var bound corev1.PersistentVolume
 	bound.Spec.CSI = &corev1.CSIPersistentVolumeSource{VolumeHandle: "shop/renamed/second"}

@@ -222,7 +222,7 @@ func TestAClientDoesNotRecreateAPurgedVolume(t *testing.T) {
 func TestPodReportsOnlyItsOwnReplicas(t *testing.T) {
 	w := newWorld(t)
 	says := func(id string) health.Replica {
-		return health.Replica{Hosted: status.Hosted{Volume: "data-db-0", ID: id, Error: "/var/lib/remora/shop"}}
+		return health.Replica{Volume: "data-db-0", ID: id, Error: "/var/lib/remora/shop"}
 	}
 	w.s.PodHandler(owner, nil).Report(health.Process{
 		Replicas: []health.Replica{says(here), says(volumetest.Replica("n8"))}, Silent: map[string]time.Duration{"n2": time.Hour}})
@@ -235,7 +235,7 @@ func TestPodReportsOnlyItsOwnBlockages(t *testing.T) {
 	claimed := health.Blocked{Volume: "data-db-0", Pod: "other", Unreachable: []string{"n2", "n9"}, CutOff: []string{"n2"}}
 	links := []health.FailedLink{{Node: "n2"}, {Node: "n2"}, {Node: "n9"}}
 	w.s.PodHandler(owner, nil).Report(health.Process{Blocked: []health.Blocked{claimed, claimed, {Volume: "other"}},
-		Replicas: []health.Replica{{Hosted: status.Hosted{Volume: "data-db-0", ID: here}, Obstacles: &health.Obstacles{Links: links}}}})
+		Replicas: []health.Replica{{Volume: "data-db-0", ID: here, Obstacles: &health.Obstacles{Links: links}}}})
 	require.Equal(t, []health.Blocked{{Volume: "uid-db-0", Pod: owner.UID, Unreachable: []string{"n2"}, CutOff: []string{}}}, w.s.Health().Blocked)
 	require.Equal(t, links[:1], w.s.Health().Replicas["uid-db-0/"+here].Obstacles.Links)
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
-	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/report"
 )
@@ -18,7 +17,7 @@ func TestEventsOfABucketScrub(t *testing.T) {
 	h := w.s.PodHandler(owner, nil)
 	send := func(s report.BucketScrub) []string {
 		reasons = nil
-		h.Report(health.Process{Replicas: []health.Replica{{Hosted: status.Hosted{Volume: "data-db-0", ID: here}, BucketScrub: &s}}})
+		h.Report(health.Process{Replicas: []health.Replica{{Volume: "data-db-0", ID: here, BucketScrub: &s}}})
 		return reasons
 	}
 	require.Empty(t, send(report.BucketScrub{}))

@@ -12,7 +12,7 @@ import (
 )
 
 func replica(state string, written int64) []health.Replica {
-	return []health.Replica{{Hosted: report.Hosted{Volume: "u1", ID: "a1", State: state}, Written: written}}
+	return []health.Replica{{Volume: "u1", ID: "a1", State: state, Written: written}}
 }
 
 func TestActivityFollowsFromConsecutiveReports(t *testing.T) {
