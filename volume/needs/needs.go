@@ -3,8 +3,8 @@
 //  1. Derive turns the cluster's objects into a Set. It has no I/O and no clock.
 //  2. The controller reconciles the pins in the bucket to the Set, so that a lost pin returns. Pins
 //     protect a snapshot from processes that cannot read the objects, such as other clusters.
-//  3. Every deletion consults a Set that Read has just built from the API server, so that the
-//     absence of a pin never permits a deletion.
+//  3. Every deletion consults a Set of objects that liveneeds.Read has just read from the API
+//     server, so that the absence of a pin never permits a deletion.
 //
 // A need ends only on positive evidence: status.independent of a Volume, the purge of a tombstone,
 // or the deletion of a VolumeSnapshotContent or of the object that requests a restore.

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/liveneeds"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/webhook"
 	"github.com/remora-storage/remora/webhook/spec"
@@ -23,7 +24,7 @@ const recallFirst = "remove evictAbove and evictAfter from the class, and wait f
 // and VolumeSnapshotContents.
 func (h updates) readNeeds(ctx context.Context) (*needs.Set, needs.Objects, error) {
 	if h.mode == webhook.Node {
-		objects, err := needs.ReadWithSnapshots(ctx, h.classes.live)
+		objects, err := liveneeds.ReadWithSnapshots(ctx, h.classes.live)
 		if err != nil {
 			err = fmt.Errorf("find out what needs the class (the controller grants access to the tombstones when it starts): %w", err)
 		}

@@ -8,13 +8,14 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/liveneeds"
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
 // readNeeds returns what the classes are needed for, according to the API server.
 func (j *job) readNeeds(ctx context.Context) (*needs.Set, error) {
-	objects, err := needs.ReadWithSnapshots(ctx, j.Live)
+	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
 	return needs.Derive(objects), err
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume/liveneeds"
 	"github.com/remora-storage/remora/volume/needs"
 )
 
@@ -68,7 +69,7 @@ func member(group string, m inventory.Member) needs.Member {
 func (g *Guard) check(ctx context.Context, refusal error, m needs.Member, applies func(needs.Snapshot) bool) error {
 	if g.set == nil || time.Since(g.read) > maxAge {
 		requests, errRequests := readRequests(ctx, g.live, g.namespace)
-		objects, err := needs.Read(ctx, g.live, g.namespace)
+		objects, err := liveneeds.Read(ctx, g.live, g.namespace)
 		if err = cmp.Or(errRequests, err); err != nil {
 			return fmt.Errorf("check whether the snapshot is needed: %w", err)
 		}

@@ -16,7 +16,7 @@ import (
 
 // readRequests returns the requests of a namespace: those of unbound claims, of pods that have not
 // started, and of StatefulSets that have yet to create some pods. live must not be a cache. Call it
-// before needs.Read, so that a request that becomes a Volume in between is found by one of the two.
+// before liveneeds.Read, so that a request that becomes a Volume in between is found by one of the two.
 func readRequests(ctx context.Context, live client.Reader, namespace string) (all []needs.Request, _ error) {
 	var claims corev1.PersistentVolumeClaimList
 	if err := live.List(ctx, &claims, client.InNamespace(namespace)); err != nil {

@@ -30,6 +30,7 @@ import (
 	"github.com/remora-storage/remora/internal/panics"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
+	"github.com/remora-storage/remora/volume/liveneeds"
 	"github.com/remora-storage/remora/volume/needs"
 )
 
@@ -134,7 +135,7 @@ func (r *rewrapper) round(ctx context.Context, s *rules.State) rules.Event {
 	// new key.
 	reader, needed, unconfirmed := r.Cached, s.Needs().Keys, error(nil)
 	if r.confirmed == nil || *r.confirmed != latest {
-		objects, err := needs.Read(ctx, r.Live, "")
+		objects, err := liveneeds.Read(ctx, r.Live, "")
 		reader, needed, unconfirmed = r.Live, append(needed, needs.Derive(objects).Keys...), err
 	}
 	names, err := r.backUpNeeded(ctx, needed, reader)

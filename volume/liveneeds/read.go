@@ -1,4 +1,6 @@
-package needs
+// Package liveneeds reads the input of needs.Derive from the API server. It is separate from
+// package needs so that the sidecar, which links that package, does not link an API client.
+package liveneeds
 
 import (
 	"context"
@@ -14,12 +16,13 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/needs"
 )
 
 // Read lists the Volumes and tombstones of a namespace, or of all if namespace is empty, and all
 // snapshot contents. live must not be a cache. Read fails if it cannot read one of those objects,
 // because that object could need anything.
-func Read(ctx context.Context, live client.Reader, namespace string) (Objects, error) {
+func Read(ctx context.Context, live client.Reader, namespace string) (needs.Objects, error) {
 	o, err := readVolumes(ctx, live, namespace)
 	if err != nil {
 		return o, err
@@ -38,17 +41,17 @@ func Read(ctx context.Context, live client.Reader, namespace string) (Objects, e
 }
 
 // ReadWithSnapshots is like Read for all namespaces, and also lists the Snapshots.
-func ReadWithSnapshots(ctx context.Context, live client.Reader) (Objects, error) {
+func ReadWithSnapshots(ctx context.Context, live client.Reader) (needs.Objects, error) {
 	var snapshots v1alpha1.List[v1alpha1.Snapshot]
 	if err := live.List(ctx, &snapshots); err != nil {
-		return Objects{}, fmt.Errorf("list Snapshots: %w", err)
+		return needs.Objects{}, fmt.Errorf("list Snapshots: %w", err)
 	}
 	o, err := Read(ctx, live, "")
 	o.Snapshots = snapshots.Items
 	return o, err
 }
 
-func readVolumes(ctx context.Context, live client.Reader, namespace string) (o Objects, err error) {
+func readVolumes(ctx context.Context, live client.Reader, namespace string) (o needs.Objects, err error) {
 	// A deletion creates the tombstone before it removes the Volume, and an undelete does the reverse.
 	// Listing the tombstones before and after the Volumes therefore finds the volume in both cases.
 	if o.Tombstones, err = readTombstones(ctx, live, namespace); err != nil {
