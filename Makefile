@@ -528,7 +528,7 @@ generate:
 	if [ "$$before" != "$$(state | sha256sum)" ]; then echo "go generate changed files:"; git status --short; exit 1; fi
 
 workflows:
-	@go tool actionlint
+	@go tool -modfile=hack/lint/actionlint.mod actionlint
 
 # Checks the links, commands and tables (flags, annotations, metrics, event reasons) in the docs.
 docs:

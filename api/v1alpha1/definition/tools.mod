@@ -1,4 +1,4 @@
-// controller-gen has a module file of its own: it wants another Raft than the product.
+// controller-gen has a module file of its own: it needs a newer Raft library than the product.
 module github.com/remora-storage/remora
 
 go 1.27.0
