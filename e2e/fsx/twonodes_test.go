@@ -179,6 +179,8 @@ func (w *twoNodes) store(n, other *side) error {
 	err, refusal := faulting(func() { copy(n.page[at:], data) }), unix.EIO // an overwritten map may raise SIGBUS
 	if err == nil {
 		err, refusal = unix.Msync(n.page, unix.MS_SYNC), unix.EBUSY
+	} else if size, errSize := kernelSize(n.writer); errSize == nil {
+		err = fmt.Errorf("SIGBUS at offset %d of %d bytes, of which the kernel knows %d: %w", at, st.Size, size, err)
 	}
 	if err == nil {
 		copy(w.content[at:], data)
@@ -189,6 +191,13 @@ func (w *twoNodes) store(n, other *side) error {
 	}
 	_ = n.closeWriter() // reports the failed store again
 	return w.reopen(n, other)
+}
+
+// kernelSize returns the size of a file without refreshing it. A map raises SIGBUS beyond this size.
+func kernelSize(fd int) (int, error) {
+	var st unix.Statx_t
+	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_SIZE, &st)
+	return int(st.Size), err
 }
 
 // faulting returns EIO if use raises SIGBUS.
@@ -216,13 +225,14 @@ func (w *twoNodes) read(n, _ *side) error {
 
 // load reads the map under a lock on another file. It stays within the size that the kernel knows.
 func (w *twoNodes) load(n, _ *side) error {
-	var st unix.Statx_t
 	if err := unix.Flock(n.lock, unix.LOCK_EX); err != nil {
 		return err
-	} else if err := unix.Statx(n.reader, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_SIZE, &st); err != nil {
+	}
+	size, err := kernelSize(n.reader)
+	if err != nil {
 		return err
 	}
-	got, size := bytes.Clone(w.content), min(int(st.Size), len(w.content))
+	got, size := bytes.Clone(w.content), min(size, len(w.content))
 	if err := faulting(func() { copy(got, n.view[:size]) }); err != nil {
 		return fmt.Errorf("load: %w", err)
 	}

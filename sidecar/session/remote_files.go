@@ -61,7 +61,7 @@ func (r remoteWorker) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 func (r remoteWorker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	r.w.caller.IO.SetRange(int64(in.Offset), int(in.Size))
 	q := onInode(remote.OpRead, &in.InHeader)
-	r.inodes.applied(q.Ino)
+	r.inodes.applied(q.Ino, 0)
 	q.Offset, q.Length, q.Into = in.Offset, uint64(len(buf)), buf
 	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // the reply fills cached pages
 		if r.refusesPages(in) {
@@ -81,7 +81,7 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	r.w.caller.IO.SetRange(int64(in.Offset), len(data))
 	q := onInode(remote.OpWrite, &in.InHeader)
 	q.Offset, q.Data = in.Offset, data
-	r.inodes.applied(q.Ino)
+	r.inodes.applied(q.Ino, in.Offset+uint64(len(data)))
 	if err := r.w.s.remote.dirLocks.admit(); err != nil && !r.w.resent { // a resent write may have taken effect
 		return 0, r.w.status(err)
 	}

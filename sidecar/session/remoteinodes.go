@@ -109,6 +109,7 @@ func (t *remoteInodes) record(a *cachefs.Attr) (_ *remoteInode, hidden bool) {
 	}
 	hidden = in.ctime != a.Ctime && in.mtime == a.Mtime && in.size == a.Size && len(t.opened[a.Ino]) > 0
 	in.ctime, in.mtime, in.size, in.flags = a.Ctime, a.Mtime, a.Size, a.Flags
+	in.reach = max(in.reach, a.Size)
 	return in, hidden
 }
 
