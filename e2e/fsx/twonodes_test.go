@@ -189,6 +189,9 @@ func (w *twoNodes) store(n, other *side) error {
 	if err = w.expect("store", err, n.overwritten, refusal); err != nil || !n.overwritten {
 		return err
 	}
+	// A store that ends in SIGBUS may have changed an earlier page. Linux would report its failed writeback to the
+	// next descriptor if this one had not.
+	_ = unix.Msync(n.page, unix.MS_SYNC)
 	_ = n.closeWriter() // reports the failed store again
 	return w.reopen(n, other)
 }

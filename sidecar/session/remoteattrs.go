@@ -17,7 +17,7 @@ import (
 //  1. An open file gets a timeout only while the client's grant and lease cover it. The end of the grant expires the
 //     attributes before the owner lets the change return.
 //  2. The first reply with a new version gets none. Expiring it would make the kernel discard the reply, and read
-//     with the version before.
+//     with the version before. Nor does a reply during a drop (remotedrops.go), for which each read must wait.
 //  3. Any other file always gets a timeout, because LOOKUP precedes each use. If no grant covers it, OPEN expires it.
 //  4. The kernel accepts the mtime in the reply to SETATTR without dropping pages, which would hide the writes of
 //     other mounts. For an open file, that reply therefore has an inexact mtime and no timeout. A notification
@@ -46,7 +46,7 @@ func (t *remoteInodes) timeout(a *cachefs.Attr, client *remote.Client) time.Dura
 		in.given = in.changes
 	}
 	switch covered := client.Covers(a); {
-	case covered && (!isNew || len(t.opened[a.Ino]) == 0):
+	case covered && (!isNew && in.dropped == nil || len(t.opened[a.Ino]) == 0):
 		in.covered, in.unbacked = true, false
 	case t.mayBeOpen(a.Ino):
 		return 0

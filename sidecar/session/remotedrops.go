@@ -87,21 +87,26 @@ func (r remoteWorker) revalidate(ino meta.Ino, out *fuse.Attr, getAttr func() fu
 	status := getAttr()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !status.Ok() {
-		return status
-	}
-	isNew := before.given != in.changes
-	switch {
-	case before.dropped != nil || before.drops != in.drops || isNew && in.seen != in.drops && out.Size > in.raised:
-		in.given = 0 // the kernel discards this reply
+	if status.Ok() && in.revalidated(&before, out.Size) {
 		r.w.beforeReply = func() bool { return s.dropForRead(ino) }
-	case out.Size < in.reach:
-		in.loweredBy, in.reach = time.Now().Add(applyTime), out.Size
+	}
+	return status
+}
+
+// revalidated records the size in the reply to the GETATTR of a read, and reports whether step 3 applies. before is
+// the state at the arrival of that request.
+func (in *remoteInode) revalidated(before *remoteInode, size uint64) (overlaps bool) {
+	isNew := before.given != in.changes
+	overlaps = before.dropped != nil || before.drops != in.drops || isNew && in.seen != in.drops && size > in.raised
+	switch in.seen = in.drops; {
+	case overlaps:
+		in.given = 0 // the kernel discards this reply
+	case size < in.reach:
+		in.loweredBy, in.reach = time.Now().Add(applyTime), size
 	case isNew:
 		in.appliedBy = time.Now().Add(applyTime)
 	}
-	in.seen = in.drops
-	return status
+	return overlaps
 }
 
 // dropForRead implements step 3. It returns false if the session is stopping.
