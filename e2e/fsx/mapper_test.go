@@ -13,6 +13,7 @@ import (
 // mapper is one process's view of the shared file.
 type mapper struct {
 	fd, source int // source is the mapper's own file, from which it copies
+	writeOnly  int // on a shared volume, this descriptor bypasses the page cache
 	view       []byte
 	plan       *mapPlan
 }
@@ -58,11 +59,13 @@ func (m *mapper) play(path string, number, rounds int) (err error) {
 			return err
 		}
 	}
-	return errors.Join(unix.Munmap(m.view), unix.Close(m.fd))
+	return errors.Join(unix.Munmap(m.view), unix.Close(m.fd), unix.Close(m.writeOnly))
 }
 
 func (m *mapper) open(path string) (err error) {
 	if m.fd, err = unix.Open(path, unix.O_RDWR, 0); err != nil {
+		return err
+	} else if m.writeOnly, err = unix.Open(path, unix.O_WRONLY, 0); err != nil {
 		return err
 	}
 	return m.mmap()
@@ -84,7 +87,7 @@ func (m *mapper) perform(s step) error {
 	case stepZero:
 		return unix.Fallocate(m.fd, unix.FALLOC_FL_ZERO_RANGE, s.off, s.n)
 	case stepWrite:
-		return writeAll(m.fd, s.data(), s.off)
+		return writeAll([]int{m.fd, m.writeOnly}[s.fill%2], s.data(), s.off)
 	case stepCopy:
 		return m.copy(s)
 	case stepLoad:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -17,6 +18,11 @@ import (
 //  1. During a buffered write, each writeback of the same bytes gets the data of the write.
 //  2. Before the reply, the kernel must drop the pages that were read during the write. Other pages must
 //     stay, because the write may have locked them.
+//  3. A write that bypasses the page cache also leaves those pages stale that were read just before its request.
+//     If the file may be mapped, the kernel must therefore drop all of the write's pages.
+//  4. With Config.DirectWrites, such a write also needs step 3 of uncached.go.
+//
+// Rule 1 does not apply to an append, whose offset the owner chooses. The kernel writes back nothing beyond its size.
 
 // maxRecentReads is the number of completed reads that are remembered for a write whose worker is delayed.
 const maxRecentReads = 64
@@ -83,16 +89,51 @@ func (r remoteWorker) access(node, off uint64, n int) *access {
 	return &access{node: node, from: off, to: off + uint64(n), unique: r.w.caller.Unique}
 }
 
-// protectWrite implements both rules for the current request, until end is called.
-func (r remoteWorker) protectWrite(in *fuse.WriteIn, data []byte) (end func()) {
-	m, ino := r.w.s.remote, meta.Ino(in.NodeId)
-	written := m.overtaking.beginWrite(r.access(in.NodeId, in.Offset, len(data)))
-	release := m.mapped.KeepWritten(ino, in.Offset, data)
-	return func() {
-		if stale := written(); len(stale) == 0 {
+// protectWrite implements the rules for the current request, until end is called with the number of bytes written.
+func (r remoteWorker) protectWrite(in *fuse.WriteIn, data []byte) (end func(written uint32)) {
+	s, ino := r.w.s, meta.Ino(in.NodeId)
+	uncached, appends := in.WriteFlags&fuse.WRITE_LOCKOWNER != 0, in.Flags&syscall.O_APPEND != 0
+	if appends && !uncached {
+		return func(uint32) {}
+	}
+	keep := func(data []byte) (release func()) {
+		if appends {
+			return func() {}
+		}
+		return s.remote.mapped.KeepWritten(ino, in.Offset, data)
+	}
+	overtaken := s.remote.overtaking.beginWrite(r.access(in.NodeId, in.Offset, len(data)))
+	release := keep(data)
+	return func(n uint32) {
+		stale, written := overtaken(), pages{node: in.NodeId, from: in.Offset, to: in.Offset + uint64(n), maybeOwn: true}
+		paged, size := r.inodes.paging(ino)
+		mapped := uncached && n > 0 && paged && s.remote.client.MayHoldLocks(ino)
+		if mapped {
+			stale = []pages{written}
+		}
+		if len(stale) == 0 {
 			release()
-		} else { // the worker may lend the request's buffer while it waits for the kernel
-			r.w.dropKept(fuse.OK, stale, m.mapped.KeepWritten(ino, in.Offset, bytes.Clone(data)))
+			return
+		}
+		release = keep(bytes.Clone(data)) // the worker may lend the request's buffer while it waits for the kernel
+		r.w.dropKept(fuse.OK, stale, release)
+		if mapped && s.directWrites() && written.to > size {
+			drop, raise := r.w.beforeReply, storeByte(written.node, written.to-1, data[n-1])
+			r.w.beforeReply = func() bool {
+				if !s.writeBack(written) {
+					return false
+				}
+				_, serving := s.notifyAndWait(raise, noLimit)
+				return serving && drop()
+			}
 		}
 	}
+}
+
+// paging reports whether the kernel may have cached pages of a file, and returns the size that it was last given.
+func (t *remoteInodes) paging(ino meta.Ino) (paged bool, size uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	in := t.entry(ino)
+	return in.paged, in.size
 }

@@ -1,6 +1,7 @@
 package session_test
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -52,4 +53,29 @@ func (m *remoteMount) untilExecuted(send func()) {
 	before := m.log.newest.Load()
 	send()
 	require.Eventually(m.t, func() bool { return m.log.newest.Load() > before }, 20*time.Second, time.Millisecond)
+}
+
+// TestAnUncachedWriteDropsMappedPages reads a page before the kernel sends a write that bypasses the page cache. A
+// store to that page would otherwise undo the write.
+func TestAnUncachedWriteDropsMappedPages(t *testing.T) {
+	for name, c := range map[string]struct {
+		open, write uint32 // flags
+		dropped     int
+	}{
+		"mapped":         {open: syscall.O_RDWR, dropped: 1},
+		"mapped, append": {open: syscall.O_RDWR, write: syscall.O_APPEND, dropped: 1},
+		"not mappable":   {open: syscall.O_RDONLY},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := startRemote(t, 1<<30, false)
+			m.send(14, m.file, [2]uint32{c.open})
+			errno, _ := m.replyAfterNotifications()
+			require.Zero(t, errno)
+			m.read(m.file, 1)
+			m.send(16, m.file, [2]uint64{}, [2]uint32{1, fuse.WRITE_LOCKOWNER}, uint64(0), [2]uint32{c.write}, []byte("n"))
+			errno, notifications := m.replyAfterNotifications()
+			require.Zero(t, errno)
+			require.Equal(t, c.dropped, min(notifications, 1))
+		})
+	}
 }

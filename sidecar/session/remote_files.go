@@ -77,7 +77,7 @@ func (r remoteWorker) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse
 	return fuse.ReadResultData(reply.Data), fuse.OK
 }
 
-func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (written uint32, _ fuse.Status) {
 	r.w.caller.IO.SetRange(int64(in.Offset), len(data))
 	q := onInode(remote.OpWrite, &in.InHeader)
 	q.Offset, q.Data = in.Offset, data
@@ -95,8 +95,10 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 	} else if in.Flags&syscall.O_APPEND != 0 {
 		q.Flags = remote.WriteAppend
 		defer r.beginAppend(in, q)()
-	} else if in.Flags&syscall.O_DIRECT == 0 {
-		defer r.protectWrite(in, data)()
+	}
+	if in.WriteFlags&writeCache == 0 && in.Flags&syscall.O_DIRECT == 0 {
+		end := r.protectWrite(in, data)
+		defer func() { end(written) }()
 	}
 	if in.WriteFlags&(writeCache|fuse.WRITE_LOCKOWNER) == 0 {
 		r.w.s.remote.pages.fill(q.Ino, in.Fh)

@@ -118,11 +118,12 @@ func (m *Mount) KeepZero(ino meta.Ino, from, to uint64) (release func()) {
 // KeepWritten is like KeepZero for the data of a write, which must not change until release or the file's
 // next call.
 func (m *Mount) KeepWritten(ino meta.Ino, off uint64, data []byte) (release func()) {
-	if m.WasMapped(ino) { // writes to other files need not wait for writebacks
+	release = m.keep(ino, keptRange{off, off + uint64(len(data)), data})
+	if m.WasMapped(ino) { // waits for the writebacks that have missed the data; other files have none
 		m.writingBack.Lock()
 		defer m.writingBack.Unlock()
 	}
-	return m.keep(ino, keptRange{off, off + uint64(len(data)), data})
+	return release
 }
 
 func (m *Mount) keep(ino meta.Ino, r keptRange) (release func()) {
