@@ -183,6 +183,8 @@ func TestARestoreSurvivesTheLossOfItsFirstNode(t *testing.T) {
 	c.nodes[2].crash()
 	c.nodes[2].start(nil)
 	c.nodes[2].own(false)
+	// Node 3 may have won the election. Until it hands over, it would download what the owner has just read.
+	c.nodes[2].await("the owner's leadership", func() bool { return c.nodes[2].group.Status().Group.Leads })
 	c.read(c.nodes[2], 10)
 	c.downloads.Store(true)
 	c.awaitIndependence()
