@@ -214,6 +214,12 @@ func (c cluster) kill(name string, graceful bool) error {
 	if err := until(context.Background(), 20*time.Second, func() bool { return !c.alive(name) }); err != nil {
 		return fmt.Errorf("%s (pid %d) did not exit: %w", name, pid, err)
 	}
+	// The first thread is a zombie before the last one has closed the daemon's ports. A thread that
+	// waits for a dead mount may never exit, so the timeout is not an error.
+	_ = poll(context.Background(), 10*time.Millisecond, 2*time.Second, func() bool {
+		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+		return len(threads) <= 1
+	})
 	return os.RemoveAll(c.path("run", name+".pid"))
 }
 
