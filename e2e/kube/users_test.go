@@ -29,6 +29,7 @@ func TestDrain(t *testing.T) {
 	waits := s.pod("db-0")
 	require.NotEqual(t, p.UID, waits.UID)
 	require.Empty(t, waits.Spec.NodeName, "there is no data on the other nodes")
+	s.awaitDoctor("its only replica is on the cordoned node " + p.Spec.NodeName)
 	s.uncordon(p.Spec.NodeName)
 	require.Equal(t, p.Spec.NodeName, s.ready("db-0").Spec.NodeName)
 	require.Positive(t, s.waitForResume("db-0"))

@@ -46,7 +46,11 @@ func TestExamine(t *testing.T) {
 		"remora-keeper --prefix":            fails(v1alpha1.ConditionCopies, rules.ReasonStuck),
 		"add nodes":                         fails(v1alpha1.ConditionCopies, rules.ReasonTooFew),
 		`{"spec":{"replicas":3}}`:           pool("cloud.google.com/gke-nodepool", "a", 1),
-		"spot nodes":                        pool("karpenter.sh/capacity-type", "spot", 3),
+		"cordoned node n1": func(s *rules.State) {
+			s.Nodes["n1"].Object.Spec.Unschedulable = true
+			s.Volumes[0].Status.Members = s.Volumes[0].Status.Members[:1]
+		},
+		"spot nodes": pool("karpenter.sh/capacity-type", "spot", 3),
 	} {
 		ready := corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
 		s := &rules.State{Now: time.Now(), Volumes: []*v1alpha1.VolumeObject{volumetest.Ready("db-0", "n1", "n2", "n3")},

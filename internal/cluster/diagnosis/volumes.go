@@ -166,6 +166,9 @@ func (e *examination) placement(o *v1alpha1.VolumeObject, about string) {
 	case len(members) == 1 && len(on(replacedByUpgrades))+len(onSpot) > 0:
 		e.add(finding.Warns, about, "its only replica is in a node pool that deletes disks when it replaces nodes",
 			GrowCommand(o))
+	case len(members) == 1 && e.Nodes[members[0].Node].Cordoned():
+		e.add(finding.Warns, about, "its only replica is on the cordoned node "+members[0].Node+
+			", and is lost if that node is deleted", "uncordon the node after its maintenance, or add replicas: "+GrowCommand(o))
 	case len(members) > 1 && 2*len(onSpot) > len(members):
 		e.add(finding.Warns, about, "most of its replicas are on spot nodes, which can be reclaimed together and without a drain",
 			"give class "+o.Spec.Class+" a nodeSelector for non-spot nodes, then run kubectl remora evacuate for each of: "+

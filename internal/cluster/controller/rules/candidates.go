@@ -136,7 +136,7 @@ func (s *State) whyUnsuitable(n Node, o *v1alpha1.VolumeObject, as kind, suspect
 	switch why := s.unselected(n, o, as); {
 	case why != "":
 		return why
-	case n.cordoned() || n.evacuating():
+	case n.Cordoned() || n.evacuating():
 		return "cordoned or evacuated"
 	case slices.ContainsFunc(n.Object.Spec.Taints, func(t corev1.Taint) bool { return s.repels(t, o, as) }):
 		return "tainted"
@@ -175,7 +175,7 @@ func (p *placer) choose(o *v1alpha1.VolumeObject, as kind, have []string, n int,
 		if n := p.Nodes[name]; n.Object != nil && (i < len(have) || !slices.Contains(have, name) && p.lacksSpace(name, o, as) == "") {
 			nodes = append(nodes, placement.Node{Name: name, Zone: n.zone(), Load: p.load[name],
 				Sibling: slices.Contains(slot, name), Closed: slices.Contains(not, name),
-				Departing: n.evacuating() || n.cordoned() && p.poolIsCordoned(o)})
+				Departing: n.evacuating() || n.Cordoned() && p.poolIsCordoned(o)})
 		}
 	}
 	return placement.Choose(nodes, have, n)

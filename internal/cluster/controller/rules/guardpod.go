@@ -29,10 +29,10 @@ func (p *guardRules) maintainGuard(node string, owner *policyv1.PodDisruptionBud
 	case !needed:
 	case current >= 0:
 		// A change would make a concurrent eviction fail.
-		if annotate && !n.cordoned() && !n.Removing() {
+		if annotate && !n.Cordoned() && !n.Removing() {
 			p.annotateGuard(guards[current])
 		}
-	case n.cordoned() && !n.Removing(): // a drain may have evicted the guard
+	case n.Cordoned() && !n.Removing(): // a drain may have evicted the guard
 	case p.AtPodLimit != nil && p.AtPodLimit(node):
 		// The kubelet would kill another pod to admit a critical one.
 		p.do(Notify, n.Object, warning("GuardMissing", "node %s has reached its pod limit, so no guard protects its "+

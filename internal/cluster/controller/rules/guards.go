@@ -33,7 +33,7 @@ const (
 func (s *State) guard(node string) *corev1.Pod { return cmp.Or(s.index().guards[node]...) }
 
 // Drained reports whether a node has been drained, and may therefore be shut down at any time.
-func (s *State) Drained(node string) bool { return s.Nodes[node].cordoned() && s.guard(node) == nil }
+func (s *State) Drained(node string) bool { return s.Nodes[node].Cordoned() && s.guard(node) == nil }
 
 // Blocking returns the volumes that block the drain of a node, because they would have no quorum on
 // the remaining undrained nodes.
@@ -84,7 +84,7 @@ func (p *guardRules) guardNodes() {
 	}
 	var mayGo, stay []*corev1.Pod
 	for i, node := range p.index().nodes {
-		switch guard, cordoned := p.maintainGuard(node, owner, p.inRotation(i)), p.Nodes[node].cordoned(); {
+		switch guard, cordoned := p.maintainGuard(node, owner, p.inRotation(i)), p.Nodes[node].Cordoned(); {
 		case guard == nil:
 		case p.Nodes[node].Removing():
 			p.do(Notify, guard, normal("RemovalWaits", "the node is being removed, which waits until its replicas have "+

@@ -99,7 +99,7 @@ func (s *State) crowdingChange(o *v1alpha1.VolumeObject, from, zone string) int 
 func (p *summarizer) placementCondition(o *v1alpha1.VolumeObject) (_ metav1.Condition, settled bool) {
 	const kind = v1alpha1.ConditionPlacement
 	all := p.placer.misplacements(o)
-	cordoned := slices.DeleteFunc(slices.Clone(o.Status.Nodes), func(node string) bool { return !p.Nodes[node].cordoned() })
+	cordoned := slices.DeleteFunc(slices.Clone(o.Status.Nodes), func(node string) bool { return !p.Nodes[node].Cordoned() })
 	var c metav1.Condition
 	switch {
 	case len(cordoned) > 1 && p.poolIsCordoned(o):

@@ -76,7 +76,7 @@ func (p *pass) checkMove(o *v1alpha1.VolumeObject, m v1alpha1.Move) error {
 	switch worse := p.crowdingChange(o, m.From, to.zone()) > 0; {
 	case to.Down():
 		return fmt.Errorf("node %s is not ready; fix: bring it back, or choose another node", m.To)
-	case to.cordoned():
+	case to.Cordoned():
 		return fmt.Errorf("node %s is cordoned; fix: kubectl uncordon %[1]s, or choose another node", m.To)
 	case why != "":
 		return fmt.Errorf("the replica cannot move to a node that is %s, as %s is; fix: choose another node", why, m.To)

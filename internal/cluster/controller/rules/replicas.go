@@ -278,7 +278,7 @@ func (p *pass) problem(o *v1alpha1.VolumeObject, node string) (why string, due b
 		why, wait = "is on a node that was deleted", min(wait, goneAfter)
 	case failing != "":
 		why, wait = failing, min(wait, goneAfter)
-	case n.cordoned() && p.poolIsCordoned(o):
+	case n.Cordoned() && p.poolIsCordoned(o):
 		why, wait = cordonedText, 0
 	case p.Drained(node):
 		why, wait = drainedText, p.DrainedAfter
@@ -304,7 +304,7 @@ const (
 // drained. An upgrade that replaces a node pool begins like that, and later deletes the nodes whether
 // or not they are drained. Garbage counts, so that the last replicas follow the first.
 func (s *State) poolIsCordoned(o *v1alpha1.VolumeObject) bool {
-	cordoned := slices.DeleteFunc(volume.Concerned(o), func(node string) bool { return !s.Nodes[node].cordoned() })
+	cordoned := slices.DeleteFunc(volume.Concerned(o), func(node string) bool { return !s.Nodes[node].Cordoned() })
 	return len(o.Status.Nodes) > 1 && len(cordoned) > len(o.Status.Nodes)/2
 }
 
@@ -357,7 +357,7 @@ func (p *pass) condemnGarbage(o *v1alpha1.VolumeObject) bool {
 		return false
 	}
 	// Garbage on a cordoned node is the only record that the remaining replicas are part of an old pool.
-	if slices.ContainsFunc(o.Status.Nodes, func(node string) bool { return p.Nodes[node].cordoned() }) && p.poolIsCordoned(o) {
+	if slices.ContainsFunc(o.Status.Nodes, func(node string) bool { return p.Nodes[node].Cordoned() }) && p.poolIsCordoned(o) {
 		return false
 	}
 	var kept []v1alpha1.Garbage

@@ -110,7 +110,7 @@ func (p *guardRules) maintainSpares() {
 		n, needed := p.Nodes[spare.Spec.NodeName], p.spares[spare.Name] != nil
 		delete(p.spares, spare.Name)
 		// The webhook refuses to evict a spare, like any guard that has not been released.
-		if spare.DeletionTimestamp == nil && (n.cordoned() || n.evacuating() || spare.Status.Phase == corev1.PodFailed ||
+		if spare.DeletionTimestamp == nil && (n.Cordoned() || n.evacuating() || spare.Status.Phase == corev1.PodFailed ||
 			!needed && p.lasted(keepSpareFor, fact{what: "spare", of: string(spare.UID)})) {
 			p.do(Delete, spare, Event{})
 		}

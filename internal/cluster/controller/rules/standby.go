@@ -16,7 +16,7 @@ func (p *pass) placeStandby(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) Event 
 	if task.Kind == volume.PromoteCopy {
 		wait = joinTimeout
 	}
-	usable := node.Report != nil && node.Report.Keeper && !node.cordoned()
+	usable := node.Report != nil && node.Report.Keeper && !node.Cordoned()
 	if node.Object != nil && !node.evacuating() && (usable || !p.lasted(wait, fact{"standby", string(o.UID), worker})) {
 		return Event{}
 	}

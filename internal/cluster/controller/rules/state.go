@@ -87,7 +87,8 @@ func (n Node) tainted(key string) bool {
 	return n.Object != nil && slices.ContainsFunc(n.Object.Spec.Taints, func(t corev1.Taint) bool { return t.Key == key })
 }
 
-func (n Node) cordoned() bool { return n.Object != nil && n.Object.Spec.Unschedulable }
+// Cordoned reports whether the node is marked unschedulable.
+func (n Node) Cordoned() bool { return n.Object != nil && n.Object.Spec.Unschedulable }
 
 // Removing reports whether Karpenter or Cluster Autoscaler is about to delete the node.
 func (n Node) Removing() bool { return volume.NodeRemoving(n.Object) }

@@ -35,7 +35,7 @@ func (p *pass) findHealthy() (healthy map[*v1alpha1.VolumeObject]bool, cordons m
 		if !p.suspect[name] && !n.evacuating() && n.diskFault() == "" && !n.hasSlowDisk() {
 			usable[name] = n.Report
 		}
-		if n.cordoned() {
+		if n.Cordoned() {
 			cordoned[name] = 1
 		}
 	}

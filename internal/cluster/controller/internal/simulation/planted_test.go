@@ -64,7 +64,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a guard can always be evicted", "no drain breaks a quorum", []planted.Edit{
 			replace(controller+"rules/guards.go", "len(p.Blocking(node)) == 0", "true")}},
 		{"a cordoned pool keeps its replicas", "replaces the node pool", []planted.Edit{
-			replace(controller+"rules/replicas.go", "case n.cordoned() && p.poolIsCordoned(o):", "case false:")}},
+			replace(controller+"rules/replicas.go", "case n.Cordoned() && p.poolIsCordoned(o):", "case false:")}},
 		{"a shared zone is not corrected", "loss of a zone", []planted.Edit{
 			replace(controller+"rules/misplaced.go", "case p.crowdingChange(o, node, zone) >= 0:", "case true:")}},
 		{"the Volume of an unbound claim leaks", "no object remains", []planted.Edit{
