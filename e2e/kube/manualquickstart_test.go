@@ -62,7 +62,7 @@ func (u *operator) loseEtcd(sh terminal) {
 		demo.apply(oneReplica(statefulSet("db", 1, idleContainer())))
 	}
 	startSingle()
-	demo.ready("db-0")
+	replicaNode := demo.ready("db-0").Spec.NodeName
 	sum := demo.writeRandom("db-0", "/data/file", 4)
 	for _, pod := range []string{"pg-0", "annotated-0"} {
 		demo.kubectl("exec", pod, "--", "psql", "-c", "CREATE TABLE late AS SELECT generate_series(1, 5000)")
@@ -85,8 +85,10 @@ func (u *operator) loseEtcd(sh terminal) {
 	sh.run(u.step("1. Install Remora", "helm install"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "create namespace"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "label"))
-	startSingle() // too early
+	u.kubectl("cordon", replicaNode)
+	startSingle() // too early, and on the wrong node
 	demo.awaitEvent("db-0", volume.ReasonStranded, "kubectl remora adopt")
+	u.uncordon(replicaNode)
 	require.Regexp(t, `demo +pvc-.* data-pg-0 .*Stranded`, sh.run(u.step("Recover from a lost etcd", "kubectl remora adopt -A")))
 	sh.run(u.step("Recover from a lost etcd", "--all"))
 	sh.run(u.step("3. Run PostgreSQL on a claim", "postgres.yaml"))

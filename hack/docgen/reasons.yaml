@@ -28,7 +28,7 @@
     PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
     PodNotFailedOver: The node is lost, but the pod [cannot move](../operate/replication.md#failover). Follow the message.
     PodNotMoved: A volume does not work on this node, but the pod [cannot move](../operate/replication.md#when-a-pod-is-moved). Run `doctor`.
-    PodRescheduled: The pod's claim is in use on another node, so the pod was deleted to be recreated there.
+    PodRescheduled: The pod's claim is in use on another node, or the only replica of its volume is there, so the pod was deleted to be recreated there.
     PodReplaced: The pod had a claim but no sidecar, or had lost a mount or a raw device, so it was deleted to be recreated.
     RestoreFailed: See [A snapshot or restore fails](../operate/troubleshooting.md#a-snapshot-or-restore-fails).
     RestoreSkipped: "`from` was ignored because the volume exists."
@@ -44,7 +44,7 @@
     SELinuxLevelDiffers: The pods of a same-node claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume.
     ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](../operate/placement.md#move-a-replica). Wait.
     VolumeClassDiffers: The class annotation differs from the Volume's `spec.class`. Patch the Volume.
-    VolumeElsewhere: The only replica is on another node. When that node is available, delete the pod.
+    VolumeElsewhere: The only replica is on another node. When that node is available, the pod of a StatefulSet or Deployment is rescheduled. Recreate any other pod.
     VolumeFenced: Another pod took over the volume, or this pod lost its locks on a [shared volume](../use/shared-volumes.md#failures). Delete this pod.
     VolumeMissing: The Volume of a claim was deleted. [Recover it](../use/persistent-volume-claims.md#delete-and-recover), or delete the claim.
     VolumeRefused: The request conflicts with the class, the Volume or another user of the claim. Follow the message.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -20,6 +21,8 @@ type index struct {
 	plugins   map[string]bool                     // the nodes with a ready node plugin
 	blocked   map[string][]health.Blocked         // from the contacts, by node
 	volumesOn map[string][]*v1alpha1.VolumeObject // the Ready volumes that have a replica on each node
+	// volumesByName returns the volumes by namespace and name. Few passes need it.
+	volumesByName func() map[string]*v1alpha1.VolumeObject
 }
 
 // BuildIndex makes queries of the State fast. Its nodes, pods and volumes must not be added, removed or
@@ -33,6 +36,13 @@ func (s *State) index() *index {
 	x := &index{nodes: slices.Sorted(maps.Keys(s.Nodes)), pods: make(map[string]*corev1.Pod, len(s.Pods)),
 		guards: map[string][]*corev1.Pod{}, volumesOn: map[string][]*v1alpha1.VolumeObject{},
 		plugins: make(map[string]bool, len(s.Nodes)), blocked: map[string][]health.Blocked{}}
+	x.volumesByName = sync.OnceValue(func() map[string]*v1alpha1.VolumeObject {
+		byName := make(map[string]*v1alpha1.VolumeObject, len(s.Volumes))
+		for _, o := range s.Volumes {
+			byName[o.Namespace+"/"+o.Name] = o
+		}
+		return byName
+	})
 	for _, m := range s.Contacts {
 		var blocked []health.Blocked
 		if c := health.ParseContact(m.Name, m.Data); c.Blocked != "" && json.Unmarshal([]byte(c.Blocked), &blocked) == nil {

@@ -26,6 +26,7 @@
 //	summary.go   the status that `kubectl get volumes` shows
 //	pods.go      failover, and rescheduling of blocked pods
 //	sharing.go   the same for pods that share a claim
+//	wrongnode.go rescheduling of pods that wait on another node than their volumes
 //	clients.go   the clients and the first node of volumes that are shared across nodes
 //	rollout.go   sidecar upgrades
 //	guards.go    which node may be drained or removed
