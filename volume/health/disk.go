@@ -73,6 +73,9 @@ func (d Disk) HasTags(tags []string) bool {
 	return !slices.ContainsFunc(tags, func(tag string) bool { return !slices.Contains(d.Tags, tag) })
 }
 
+// Overcommitted reports whether the disk's replicas exceed its Capacity, so that it gets no new volumes.
+func (d Disk) Overcommitted() bool { return d.Capacity > 0 && d.Committed > d.Capacity }
+
 // Uncommitted returns the size of the largest replica that the overcommit ratio still allows.
 func (d Disk) Uncommitted() int64 {
 	if d.Capacity == 0 {

@@ -119,6 +119,8 @@ func disksOf(s *rules.State) []overview.Disk {
 					row.Problem = d.Fault.Describe()
 				} else if 100*float64(d.Used) > placement.FullPercent*float64(d.Used+d.Free) {
 					row.Problem = "almost full"
+				} else if d.Overcommitted() {
+					row.Problem = "overcommitted"
 				}
 				all = append(all, row)
 			}

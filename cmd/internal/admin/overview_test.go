@@ -52,6 +52,15 @@ func TestALostNodeIsOneFinding(t *testing.T) {
 	require.Equal(t, 200, strings.Count(complete.String(), `"cause": "node n3"`))
 }
 
+func TestAnOvercommittedDiskHasAProblem(t *testing.T) {
+	s := crowded()
+	s.Nodes["n1"].Report.Disks = []health.Disk{{Used: 1, Free: 99, Committed: 100, Capacity: 100},
+		{Used: 1, Free: 99, Committed: 101, Capacity: 100}}
+	disks := disksOf(s)
+	require.Empty(t, disks[0].Problem)
+	require.Equal(t, "overcommitted", disks[1].Problem)
+}
+
 func TestOverview(t *testing.T) {
 	s := crowded()
 	s.Nodes["n1"].Report.Disks = []health.Disk{{Path: "/a", Used: 95, Free: 5, Growth: 2, Committed: 70, Capacity: 90}}

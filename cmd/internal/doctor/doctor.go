@@ -29,7 +29,7 @@ const (
 type Finding = finding.Finding
 
 // ErrStops means that at least one finding has the level Stops.
-var ErrStops = errors.New("volumes will not work until the findings marked \"stops\" are fixed")
+var ErrStops = errors.New(`what is marked "stops" will not work until it is fixed`)
 
 // ErrUnchecked means that at least one finding is Unchecked.
 var ErrUnchecked = errors.New("some checks could not be made, so there may be more problems")

@@ -179,7 +179,10 @@ func (e *examination) pod(pod *corev1.Pod, unreachable []corev1.Event, revision 
 	}
 }
 
-// disks reports the faults of a node's disks other than its data directory.
+const fixOvercommitted = "add disks or nodes, or raise the Helm value overcommit if the volumes stay mostly empty " +
+	"(docs/operate/disks.md#overcommit)"
+
+// disks reports the disks of a node that get no new replicas, other than a faulty data directory.
 func (e *examination) disks(node string) {
 	if e.Nodes[node].Report == nil {
 		return
@@ -188,6 +191,11 @@ func (e *examination) disks(node string) {
 		if d.Volatile {
 			e.add(finding.Warns, "node "+node, "it gets no new replicas, because "+d.Path+" is "+health.WhyVolatile,
 				"mount a disk there, and delete the node's remora-node and remora-keeper pods")
+		}
+		if d.Overcommitted() {
+			e.add(finding.Warns, "node "+node, fmt.Sprintf("its disk %s gets no new volumes, because its replicas may grow "+
+				"to %s, and its capacity is %s", d.Path, status.FormatBytes(uint64(d.Committed)), status.FormatBytes(uint64(d.Capacity))),
+				fixOvercommitted)
 		}
 		if d.ID != "" && d.Fault != "" {
 			e.add(finding.Warns, "node "+node, "its disk "+d.Path+" is "+d.Fault.Describe(),

@@ -33,13 +33,17 @@ func TestExamine(t *testing.T) {
 		}
 	}
 	for want, change := range map[string]func(*rules.State){
-		"on one node only":                  func(s *rules.State) { s.Contacts = append(s.Contacts, &corev1.ConfigMap{}) },
-		"has all its replicas":              func(*rules.State) {},
-		"new volumes wait":                  func(s *rules.State) { s.OwnPods = nil },
-		"has no keeper":                     func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
-		"delete pod plugin-1":               func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
-		"delete pod db-0":                   func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
-		"disk is read-only":                 func(s *rules.State) { s.Nodes["n1"].Report.Disk = health.DiskReadOnly },
+		"on one node only":     func(s *rules.State) { s.Contacts = append(s.Contacts, &corev1.ConfigMap{}) },
+		"has all its replicas": func(*rules.State) {},
+		"new volumes wait":     func(s *rules.State) { s.OwnPods = nil },
+		"has no keeper":        func(s *rules.State) { s.Nodes["n1"].Report.Keeper = false },
+		"delete pod plugin-1":  func(s *rules.State) { s.Now = s.Now.AddDate(9, 11, 0) },
+		"delete pod db-0":      func(s *rules.State) { s.Pods[0].Status.Conditions = nil },
+		"disk is read-only":    func(s *rules.State) { s.Nodes["n1"].Report.Disk = health.DiskReadOnly },
+		"gets no new volumes": func(s *rules.State) {
+			s.Nodes["n1"].Report.Disks = []health.Disk{{Capacity: 60 << 30, Committed: 104 << 30}}
+		},
+		"Helm value overcommit":             fails(v1alpha1.ConditionPlacement, rules.ReasonOvercommitted),
 		"bring it back":                     func(s *rules.State) { diagnosistest.Down(s, "n1"); s.Volumes = nil },
 		"remora grow -n shop data-db-0 2Gi": fails(v1alpha1.ConditionFreeSpace, rules.ReasonAlmostFull),
 		`"reclaim":"Retain"`:                fails(v1alpha1.ConditionOrphaned, "WorkloadGone"),

@@ -101,6 +101,8 @@ func placementFix(reason string) string {
 	switch reason {
 	case rules.ReasonPoolCordoned:
 		return "add nodes before you delete the cordoned ones, or uncordon them"
+	case rules.ReasonOvercommitted:
+		return fixOvercommitted
 	case rules.ReasonZoneUnknown:
 		return "label the node: kubectl label node NODE topology.kubernetes.io/zone=ZONE"
 	case rules.ReasonZoneShared:

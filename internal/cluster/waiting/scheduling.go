@@ -55,7 +55,8 @@ func (d *diagnosis) unschedulable(pod *corev1.Pod, claims []*corev1.PersistentVo
 		if c := d.noController(); c != nil {
 			return c.prefixed("the scheduler does not know which nodes have space, because ")
 		}
-		return stops("free disk space, add a node, request less, or correct diskTags of the VolumeClass (docs/operate/disks.md)",
+		return stops("see kubectl remora capacity; then add disks or nodes, request less, raise the Helm value overcommit, "+
+			"or correct diskTags of the VolumeClass (docs/operate/disks.md)",
 			"no node that can run it has a suitable disk for claim %s (%s)", claims[unbound].Name, scheduler)
 	}
 	if avoided := webhook.AvoidedBy(pod.Annotations); len(avoided) > 0 {

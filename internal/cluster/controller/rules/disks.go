@@ -95,7 +95,7 @@ func (p *placer) lacksSpace(node string, o *v1alpha1.VolumeObject, as kind) stri
 	for _, d := range n.UsableDisks(p.tagsFor(o, as)) {
 		switch its := lacksSpaceOn(d, p.content(o, as), size); {
 		case its == noSpace:
-		case p.replacing && d.Capacity > 0 && d.Committed > d.Capacity:
+		case p.replacing && d.Overcommitted():
 			return "" // the disk has no promise left to break, and the volume needs its redundancy
 		case its != "" || size > 0 && capacity > 0 && size > capacity-p.load[node]:
 			why = overcommitted

@@ -76,7 +76,7 @@ func (p *placer) brokenRule(o *v1alpha1.VolumeObject, node string) (reason, why 
 	switch disk, tags := n.Report.DiskOf(m.Disk), p.tagsFor(o, as); {
 	case disk.Path != "" && !disk.HasTags(tags):
 		return ReasonNotTagged, fmt.Sprintf("is on the disk %s, which lacks the tags %v", disk.Path, tags)
-	case as == asReplica && disk.Capacity > 0 && disk.Committed > disk.Capacity:
+	case as == asReplica && disk.Overcommitted():
 		return ReasonOvercommitted, fmt.Sprintf("is on the disk %s, which exceeds the overcommit ratio", disk.Path)
 	}
 	return "", ""
