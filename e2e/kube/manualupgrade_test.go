@@ -16,11 +16,16 @@ import (
 // nextImage is the second name of the image under test. It stands for the pages' new version.
 func nextImage() string { return *remoraName + "-next" }
 
-// requireImage checks that all of Remora's workloads have an image.
+// requireImage checks that all of Remora's workloads have an image, and waits until the guards have it.
 func (u *operator) requireImage(image string) {
 	u.t.Helper()
 	images := u.kubectl("-n", "remora-system", "get", "deployment,daemonset", "-o", "jsonpath={..containers[0].image}")
 	require.Equal(u.t, []string{image, image, image, image}, strings.Fields(images))
+	u.until("guards with the image "+image, func() bool {
+		images := u.kubectl("-n", "remora-system", "get", "pods", "-l", "app.kubernetes.io/name=remora-guard",
+			"-o", "jsonpath={..containers[0].image}")
+		return strings.TrimSpace(strings.ReplaceAll(images+" ", image+" ", "")) == ""
+	})
 }
 
 // requireUndisturbed checks that a pod is still writing, and has seen no error.

@@ -16,7 +16,8 @@ import (
 // maintainGuard creates, updates or deletes the guard of a node. It returns the guard if that stays.
 func (p *guardRules) maintainGuard(node string, owner *policyv1.PodDisruptionBudget, annotate bool) (guard *corev1.Pod) {
 	n, guards, needed := p.Nodes[node], p.index().guards[node], len(p.index().volumesOn[node]) > 0
-	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return !outdatedGuard(pod) })
+	name := guardName(node, p.Self.Spec.Containers[0].Image)
+	current := slices.IndexFunc(guards, func(pod *corev1.Pod) bool { return pod.Name == name })
 	for i, pod := range guards {
 		ended := pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
 		if !needed || ended || current >= 0 && i != current && Ready(guards[current]) {
@@ -33,19 +34,14 @@ func (p *guardRules) maintainGuard(node string, owner *policyv1.PodDisruptionBud
 			p.annotateGuard(guards[current])
 		}
 	case n.Cordoned() && !n.Removing(): // a drain may have evicted the guard
-	case p.AtPodLimit != nil && p.AtPodLimit(node):
-		// The kubelet would kill another pod to admit a critical one.
+	case p.AtPodLimit == nil || !p.AtPodLimit(node): // otherwise the kubelet would kill a pod to admit a critical one
+		p.do(Create, p.newGuard(name, node, owner), Event{})
+	case guard == nil:
 		p.do(Notify, n.Object, warning("GuardMissing", "node %s has reached its pod limit, so no guard protects its "+
 			"replicas from drains and autoscalers; remove a pod, or raise the kubelet's maxPods", node))
-	default:
-		p.do(Create, p.newGuard(node, owner), Event{})
 	}
 	return guard
 }
-
-// outdatedGuard recognizes the guards of older releases, which have the controller's service account. A
-// kubelet can request a token for the account of any of its pods, so these guards are replaced.
-func outdatedGuard(pod *corev1.Pod) bool { return pod.Spec.ServiceAccountName != Guard }
 
 const (
 	annotationSafeToEvict  = "cluster-autoscaler.kubernetes.io/safe-to-evict"
@@ -107,16 +103,16 @@ func guardLabels() map[string]string {
 	return map[string]string{labelName: Guard, "app.kubernetes.io/part-of": "remora"}
 }
 
-// guardName returns a short pod name that is unique for a node name of any length. It differs from
-// the name of an outdated guard, which stays until its replacement is ready.
-func guardName(node string) string {
+// guardName returns a short pod name that is unique for a node name of any length. It depends on the
+// image, so a guard with an earlier image can stay until its replacement is ready.
+func guardName(node, image string) string {
 	host, _, _ := strings.Cut(node, ".")
-	return fmt.Sprintf("%s-%.39s-%.5x", Guard, host, sha256.Sum256([]byte(Guard+"/"+node)))
+	return fmt.Sprintf("%s-%.39s-%.5x", Guard, host, sha256.Sum256([]byte(node+"/"+image)))
 }
 
 // newGuard returns a pod that bypasses the scheduler, so only NoExecute taints affect it.
-func (p *guardRules) newGuard(node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
-	guard := p.newIdlePod(guardName(node), owner)
+func (p *guardRules) newGuard(name, node string, owner *policyv1.PodDisruptionBudget) *corev1.Pod {
+	guard := p.newIdlePod(name, owner)
 	guard.Annotations, guard.Spec.NodeName, guard.Spec.PriorityClassName = p.guardAnnotations(node), node, p.Self.Spec.PriorityClassName
 	guard.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute}}
 	return guard

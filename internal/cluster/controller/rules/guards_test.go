@@ -54,13 +54,13 @@ func TestAutoscalersKeepTheNodeOfASingleReplica(t *testing.T) {
 func TestGuardOfAnOlderReleaseIsReplacedWithoutAGap(t *testing.T) {
 	w := newWorld(t, 3)
 	old := w.guard("n2")
-	old.Name, old.Spec.ServiceAccountName = "remora-guard-n2", "remora-controller"
+	w.Self.Spec.Containers[0].Image = "remora:next"
 	for range 3 {
 		w.run(time.Second)
 		require.NotNil(t, w.guard("n2"))
 	}
 	require.NotContains(t, w.OwnPods, old)
-	require.Equal(t, "remora-guard", w.guard("n2").Spec.ServiceAccountName)
+	require.Equal(t, "remora:next", w.guard("n2").Spec.Containers[0].Image)
 }
 
 func TestGuardDisplacesNoPod(t *testing.T) {
@@ -69,12 +69,18 @@ func TestGuardDisplacesNoPod(t *testing.T) {
 	w.AtPodLimit = func(node string) bool { return node == "n2" }
 	require.Equal(t, []string{"GuardMissing"}, w.run(3*time.Second))
 	require.Nil(t, w.guard("n2"))
+
+	w = newWorld(t, 3)
+	old := w.guard("n2")
+	w.AtPodLimit, w.Self.Spec.Containers[0].Image = func(node string) bool { return node == "n2" }, "remora:next"
+	require.Empty(t, w.run(3*time.Second))
+	require.Same(t, old, w.guard("n2"))
 }
 
 func TestGuardNames(t *testing.T) {
 	long := strings.Repeat("a", 250)
-	require.Empty(t, validation.IsDNS1123Label(guardName(long+".b")))
-	require.NotEqual(t, guardName(long+".b"), guardName(long+".c"))
+	require.Empty(t, validation.IsDNS1123Label(guardName(long+".b", "remora")))
+	require.NotEqual(t, guardName(long+".b", "remora"), guardName(long+".c", "remora"))
 }
 
 func TestAVolumeThatShrinksKeepsItsQuorum(t *testing.T) {
