@@ -39,7 +39,7 @@ func (u *operator) requireUndisturbed(p *corev1.Pod) {
 // TestManualKustomizeUpgrade upgrades the components with Kustomize, and the sidecars in all three ways.
 func TestManualKustomizeUpgrade(t *testing.T) {
 	u := newOperator(newFaultySpace(t))
-	u.examples = append(u.examples, "remora-storage/remora:0.3.0", nextImage())
+	u.env = append(u.env, "IMAGE="+nextImage())
 	u.apply(database(2))
 	first, second := u.ready("db-0"), u.ready("db-1")
 	u.inSync("data-db-1", 3)
@@ -49,13 +49,18 @@ func TestManualKustomizeUpgrade(t *testing.T) {
 	u.step("1. Upgrade the CRDs and system components", "-k .").run()
 	u.step("1. Upgrade the CRDs and system components", "rollout status").run()
 	u.requireImage(nextImage())
+	doctor := u.step("1. Upgrade the CRDs and system components", "doctor")
+	u.until("doctor to count the old sidecars", func() bool {
+		out, err := doctor.try()
+		return err == nil && strings.Contains(out, "2 pod(s), such as "+u.name+"/db-0, run "+*remoraName+" instead")
+	})
 
 	upgraded := func(p *corev1.Pod) {
 		u.until("the new sidecar of "+p.Name, func() bool { return restarts(u.pod(p.Name), "remora") > 0 })
 		require.Equal(t, nextImage(), u.pod(p.Name).Spec.InitContainers[0].Image)
 		u.requireUndisturbed(p)
 	}
-	u.step("2. Upgrade sidecars", "kubectl patch pod").run()
+	u.step("2. Upgrade sidecars", "kubectl set image").run()
 	upgraded(first)
 	u.step("2. Upgrade sidecars", "SIDECAR_IMAGE=").run()
 	upgraded(second)

@@ -56,8 +56,7 @@ func (p publication) download(u *operator) terminal {
 	require.NoError(t, os.Symlink(u.k.kubectl, filepath.Join(tools, "kubectl")))
 	require.NoError(t, os.Symlink(u.program("helm", "kubernetes-helm"), filepath.Join(tools, "helm")))
 	u.env = append(u.env, "PATH="+tools+":/usr/bin:/usr/sbin", "REPOSITORY="+p.repository, certificateFile())
-	u.examples = append(u.examples, "linux-amd64", "linux-"+runtime.GOARCH, "remora-storage/remora:", p.repository+":",
-		"bin/cluster", filepath.Join(u.k.root, "bin", "cluster"))
+	u.examples = append(u.examples, "linux-amd64", "linux-"+runtime.GOARCH, "bin/cluster", filepath.Join(u.k.root, "bin", "cluster"))
 	check := exec.CommandContext(t.Context(), "bash", "-c", "! command -v go kubectl-remora")
 	check.Env = u.env
 	out, err := check.Output()

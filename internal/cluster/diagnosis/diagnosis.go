@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/placement"
+	"github.com/remora-storage/remora/webhook/spec"
 )
 
 type examination struct {
@@ -72,6 +73,7 @@ func Cluster(s *rules.State, unreachable []corev1.Event, revision func(pod *core
 	e.bucketScrubs()
 	e.diskTags()
 	e.fullDisks()
+	e.sidecarImages()
 	return e.findings
 }
 
@@ -224,6 +226,26 @@ func (e *examination) fullDisks() {
 			e.add(finding.Warns, "node "+u.Node, fmt.Sprintf("its disk %s is %.0f%% full", u.Report.Path, u.Percent(0)),
 				"free space there, or add a node; to see the pending moves: kubectl remora rebalance --dry-run")
 		}
+	}
+}
+
+// sidecarImages counts the sidecars that have another image than the controller, as during an upgrade.
+func (e *examination) sidecarImages() {
+	i := slices.IndexFunc(e.OwnPods, ReadyController)
+	if i < 0 {
+		return
+	}
+	pods := map[string][]string{} // by image
+	for _, pod := range e.Pods {
+		ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
+		if c := spec.SidecarOf(pod); c != nil && !ended && !slices.ContainsFunc(e.OwnPods[i].Spec.Containers,
+			func(own corev1.Container) bool { return own.Image == c.Image }) {
+			pods[c.Image] = append(pods[c.Image], pod.Namespace+"/"+pod.Name)
+		}
+	}
+	for _, image := range slices.Sorted(maps.Keys(pods)) {
+		e.add(finding.Fine, "sidecars", fmt.Sprintf("%d pod(s), such as %s, run %s instead of the controller's image",
+			len(pods[image]), slices.Min(pods[image]), image), "")
 	}
 }
 

@@ -102,3 +102,19 @@ func TestExamineDiskTags(t *testing.T) {
 	require.Equal(t, "class archive", e.findings[0].About)
 	require.Contains(t, e.findings[0].Text, "[hdd]")
 }
+
+func TestExamineSidecarImages(t *testing.T) {
+	pod := func(name, image string, phase corev1.PodPhase) *corev1.Pod {
+		return &corev1.Pod{Namespace: "shop", Name: name, Status: corev1.PodStatus{Phase: phase},
+			Spec: corev1.PodSpec{InitContainers: []corev1.Container{{Name: "remora", Image: image}}}}
+	}
+	e := &examination{State: &rules.State{
+		OwnPods: []*corev1.Pod{{Labels: map[string]string{"app.kubernetes.io/name": "remora-controller"},
+			Spec:   corev1.PodSpec{Containers: []corev1.Container{{Image: "remora:new"}}},
+			Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}}},
+		Pods: []*corev1.Pod{pod("db-2", "remora:old", corev1.PodRunning), pod("db-1", "remora:old", corev1.PodRunning),
+			pod("db-0", "remora:new", corev1.PodRunning), pod("backup", "remora:old", corev1.PodSucceeded)}}}
+	e.sidecarImages()
+	require.Equal(t, []finding.Finding{{Level: finding.Fine, About: "sidecars",
+		Text: "2 pod(s), such as shop/db-1, run remora:old instead of the controller's image"}}, e.findings)
+}
