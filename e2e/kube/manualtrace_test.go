@@ -50,8 +50,18 @@ func TestManualFirstTrace(t *testing.T) {
 	u.step("3. Run a workload", "create namespace").run()
 	u.step("3. Run a workload", "label").run()
 	u.step("3. Run a workload", "network-policy.yaml").run()
+	// A reader may come from the README, whose workload has the same name and another user.
+	notes := *u.space
+	notes.name = "notes"
+	writes := func() bool {
+		_, err := notes.try("exec", "deployment/notes", "-c", "app", "--", "sh", "-c", "test -s /data/log && : >>/data/log")
+		return err == nil
+	}
+	notes.apply(images.Replace(workloadOfReadme(t)))
+	notes.until("the README's workload to write", writes)
 	u.step("3. Run a workload", "notes.yaml").run()
 	u.step("3. Run a workload", "rollout status").run()
+	notes.until("the tutorial's workload to write", writes)
 
 	forward := exec.CommandContext(t.Context(), "bash", "-c", "exec "+u.step("4. Find the fsync", "port-forward").Script)
 	forward.Env = u.env
@@ -64,6 +74,16 @@ func TestManualFirstTrace(t *testing.T) {
 
 	u.step("5. Clean up", "helm upgrade").run()
 	u.step("5. Clean up", "delete namespace").run()
+}
+
+// workloadOfReadme returns the README's first manifest.
+func workloadOfReadme(t *testing.T) string {
+	page, err := os.ReadFile(filepath.Join(here.root, "README.md"))
+	require.NoError(t, err)
+	_, rest, found := strings.Cut(string(page), "```yaml\n")
+	require.True(t, found)
+	manifest, _, _ := strings.Cut(rest, "```")
+	return manifest
 }
 
 // findFsync searches Jaeger as the manual describes, and returns the inode of an fsync that names a replica.
