@@ -121,7 +121,7 @@ func listOrphans(ctx context.Context, c *admin.Cluster, namespaces []string, vol
 func orphanedSnapshot(namespace string, s orphans.Snapshot) *v1alpha1.Snapshot {
 	o := &v1alpha1.Snapshot{Namespace: namespace, Name: s.Name,
 		Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored, Time: metav1.NewTime(s.Time), Consistency: s.Consistency,
-			Class: s.Class, Message: "the namespace was deleted"}}
+			Class: s.Class, Message: "the namespace does not exist in this cluster"}}
 	if s.Schedule != "" {
 		o.Labels = map[string]string{v1alpha1.LabelSchedule: s.Schedule}
 	}
