@@ -23,8 +23,11 @@ var blockUsers struct {
 
 // allowBlockIn lets all test namespaces create block volumes of a class. It fails with the CRD of an earlier
 // release, which needs no grant.
-func (k *kube) allowBlockIn(ctx context.Context, class string) {
-	_, _ = k.runProgram(ctx, filepath.Join(k.root, "bin", "kubectl-remora"), "", "class", "allow-block", class, "e2e-*")
+func (s *space) allowBlockIn(class string) {
+	plugin := filepath.Join(s.k.root, "bin", "kubectl-remora")
+	if _, err := s.k.runProgram(s.t.Context(), plugin, "", "class", "allow-block", class, "e2e-*"); err != nil {
+		s.t.Log(err)
+	}
 }
 
 // allowBlock calls allowBlockIn for the classes that tests share, until the test ends.
@@ -33,7 +36,7 @@ func (s *space) allowBlock() {
 	defer blockUsers.Unlock()
 	if blockUsers.count++; blockUsers.count == 1 {
 		for _, class := range []string{"default", "replicated", singleClass} {
-			s.k.allowBlockIn(s.t.Context(), class)
+			s.allowBlockIn(class)
 		}
 	}
 	s.t.Cleanup(func() {

@@ -212,7 +212,7 @@ func (s *space) class(name, spec string) {
 	})
 	_, err := s.k.run(s.t.Context(), fmt.Sprintf(`{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: %s}, spec: %s}`, name, spec), "apply", "-f", "-")
 	require.NoError(s.t, err)
-	s.k.allowBlockIn(s.t.Context(), name)
+	s.allowBlockIn(name)
 }
 
 // waitForEventOn waits for an event with the given reason on the named object.

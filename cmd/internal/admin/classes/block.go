@@ -11,6 +11,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -23,6 +24,12 @@ func AllowBlock(ctx context.Context, c *admin.Cluster, name string, namespaces [
 	if _, problems := spec.NewClass(name, v1alpha1.VolumeClassSpec{BlockNamespaces: namespaces}); len(problems) > 0 {
 		return problems[0]
 	}
+	// The controller writes a class's status at any time, above all just after its creation.
+	raced := func(err error) bool { return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) }
+	return retry.OnError(retry.DefaultRetry, raced, func() error { return addBlockNamespaces(ctx, c, name, namespaces) })
+}
+
+func addBlockNamespaces(ctx context.Context, c *admin.Cluster, name string, namespaces []string) error {
 	class := &unstructured.Unstructured{}
 	class.SetAPIVersion(v1alpha1.APIVersion)
 	class.SetKind(v1alpha1.KindVolumeClass)
