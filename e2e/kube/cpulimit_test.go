@@ -18,7 +18,7 @@ func TestThrottledSidecar(t *testing.T) {
 	s.ready("db-0")
 	s.until("doctor to report the limit", func() bool {
 		out, _ := s.remora("doctor")
-		return strings.Contains(out, s.name+"/db-0 was throttled by its CPU limit of 100m")
+		return strings.Contains(out, s.name+"/db-0: was throttled by its CPU limit of 100m")
 	})
 	require.Contains(t, s.mustRemora("top", "--once"), "the sidecar was throttled by its CPU limit")
 }
