@@ -20,12 +20,14 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
+// victim is a process that a test signals.
+type victim struct{ node, pid string }
+
 // TestAPIServerOutage kills the node plugins, the keepers and the sidecar while the API server is
 // down. The application must see no error.
 func TestAPIServerOutage(t *testing.T) {
 	s := newFaultySpace(t)
 	p := s.startDatabase()
-	type victim struct{ node, pid string }
 	find := func(p *corev1.Pod, container string, which func([]string) string) victim {
 		return victim{p.Spec.NodeName, strings.Fields(which(s.processes(p, container)))[0]}
 	}
@@ -72,8 +74,20 @@ func TestEtcdRestored(t *testing.T) {
 	want, later := s.object("data-db-0").Status, s.object("data-later")
 	acknowledged, _ := progress(s.logOnNode(p, "writer"))
 
+	// A controller can miss a short outage, and its watches then wait for a version in the future.
+	var controllers []victim
+	for _, p := range s.readyPods("controller") {
+		controllers = append(controllers, victim{p.Spec.NodeName, strings.Fields(s.processes(p, "controller")[0])[0]})
+	}
+	signalControllers := func(signal string) {
+		for _, v := range controllers {
+			s.inNode(v.node, "kill -"+signal+" "+v.pid)
+		}
+	}
+	signalControllers("STOP")
 	s.clusterCommand("etcd-restore")
 	restored := time.Now()
+	signalControllers("CONT")
 	s.until("the Volume objects to be up to date", func() bool {
 		st := s.object("data-db-0").Status
 		return st.Epoch >= want.Epoch && slices.Equal(st.Members, want.Members) && s.object("data-later").ID() == later.ID()

@@ -6,22 +6,20 @@
 // Both controller pods observe the cluster, so that after a takeover the other pod already knows how
 // long a node has been unresponsive. Only the holder of the leader election Lease acts. After an
 // API server outage, the controller discards all state and reads it again, because no node could
-// renew its Lease during the outage, and etcd may have been restored. Volume I/O never waits for
-// the controller.
+// renew its Lease during the outage. It does the same after a restore of etcd (election.go). Volume
+// I/O never waits for the controller.
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/leaderelection"
-	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/access"
@@ -73,11 +71,6 @@ func (c *Config) check() error {
 }
 
 const (
-	leaseName     = "remora-controller"
-	leaseDuration = 10 * time.Second
-	renewDeadline = 7 * time.Second
-	retryPeriod   = 2 * time.Second
-
 	passEvery = 500 * time.Millisecond // a Volume change also triggers a pass
 	passPause = 10 * time.Millisecond
 
@@ -156,8 +149,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 }
 
-// session runs passes with a fresh cache, until the API server stops responding or leadership is
-// lost.
+// session runs passes with a fresh cache, until the API server stops responding, etcd is restored or
+// leadership is lost.
 func (c *controller) session(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -169,6 +162,11 @@ func (c *controller) session(ctx context.Context) error {
 	if err := c.loadIdentity(ctx); err != nil {
 		return err
 	}
+	leases, err := c.newLeaseClient()
+	if err != nil {
+		return err
+	}
+	lock := watchedLock(ctx, leases, c.cfg.Namespace, c.cfg.Pod, end)
 	changed := make(chan struct{}, 1)
 	wake := func() {
 		select {
@@ -178,13 +176,13 @@ func (c *controller) session(ctx context.Context) error {
 	}
 	cached, err := c.startCache(ctx, &running, wake)
 	if err != nil {
-		return err
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	p, err := c.newPasses(ctx, cached, wake)
 	if err != nil {
 		return err
 	}
-	running.Go(func() { end(c.elect(ctx, &p.leads, end)) })
+	running.Go(func() { end(elect(ctx, lock, &p.leads)) })
 	running.Go(func() {
 		peers := &access.Client{Live: c.live, Namespace: c.cfg.Namespace, Certificate: c.identity.Certificate,
 			State: func() *rules.State { return p.lastLed.Load().State }}
@@ -201,39 +199,4 @@ func (c *controller) session(ctx context.Context) error {
 		}
 	}
 	return p.run(ctx, Connections{})
-}
-
-// elect takes part in leader election until ctx is canceled or the Lease is lost.
-func (c *controller) elect(ctx context.Context, leads *atomic.Bool, onError func(error)) error {
-	lock, err := resourcelock.NewFromKubeconfig(resourcelock.LeasesResourceLock, c.cfg.Namespace, leaseName,
-		resourcelock.ResourceLockConfig{Identity: c.cfg.Pod}, c.cfg.REST, renewDeadline)
-	if err != nil {
-		return err
-	}
-	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
-		Lock: watchedLock{lock, onError}, LeaseDuration: leaseDuration, RenewDeadline: renewDeadline, RetryPeriod: retryPeriod,
-		ReleaseOnCancel: true,
-		Callbacks: leaderelection.LeaderCallbacks{
-			OnStartedLeading: func(context.Context) { leads.Store(true) },
-			OnStoppedLeading: func() { leads.Store(false) },
-		}})
-	if err != nil {
-		return err
-	}
-	elector.Run(ctx)
-	return errors.New("lost the leader election Lease")
-}
-
-// watchedLock is a leader election lock that calls onError when the API server does not respond.
-type watchedLock struct {
-	resourcelock.Interface
-	onError func(error)
-}
-
-func (l watchedLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
-	record, raw, err := l.Interface.Get(ctx)
-	if client.IgnoreNotFound(err) != nil {
-		l.onError(err)
-	}
-	return record, raw, err
 }
