@@ -71,7 +71,7 @@ func newStorageSuite(t *testing.T) storageSuite {
 	env := append(os.Environ(), "KUBE_TEST_REPO_LIST="+registries, "KUBE_SSH_KEY_PATH="+filepath.Join(t.TempDir(), "no-key"))
 	startSnapshotController(t)
 	b, s := newBackup(t), storageSuite{newFaultySpace(t), program, env}
-	s.backedClass(b, "keepFor: 0s,")
+	s.backedClass(b, `keepFor: 0s, blockNamespaces: ["*"],`) // the suite names its own namespaces
 	s.apply(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: e2e-conformance}, provisioner: csi.remora.dev,
 volumeBindingMode: WaitForFirstConsumer, allowVolumeExpansion: true, parameters: {sharing: cluster, class: ` + s.name + "}}")
 	s.deleteAfterTest("storageclass", "e2e-conformance")
