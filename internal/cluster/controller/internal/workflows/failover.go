@@ -36,8 +36,9 @@ func (ob *Observer) followFailovers(s *rules.State, lostSince func(node string) 
 	}
 	for _, o := range s.Volumes {
 		owner, node := o.Status.OwnerUID, o.PodNode()
-		if lost := waiting[o.ID()]; lost != owner && ob.failovers[lost] != nil {
-			ob.failovers[lost].successor, ob.failovers[lost].volumes = owner, nil
+		if lost := waiting[o.ID()]; owner != "" && lost != owner && ob.failovers[lost] != nil {
+			ob.failovers[lost].successor = owner
+			clear(ob.failovers[lost].volumes)
 		}
 		switch f := ob.failovers[owner]; {
 		case !volume.FailingOver(o):

@@ -97,6 +97,22 @@ func TestNodeRecoversBeforeTheFailover(t *testing.T) {
 	assert.Empty(t, w.recorded(telemetry.Failover("old")))
 }
 
+// A restore of etcd can remove a volume's owner, and the nodes then report the same owner again.
+func TestFailoverOfAVolumeThatLosesItsOwner(t *testing.T) {
+	w := newWorld(t)
+	w.status.Avoid = []string{"a"}
+	for i, owner := range []string{"old", "", "old", ""} {
+		w.status.OwnerUID = owner
+		w.pass(12 + int64(i))
+	}
+	w.pod(21, "old", true, "")
+	w.status.OwnerUID, w.status.OwnerNode = "new", "b"
+	w.pod(22, "new", false, "")
+	w.pod(30, "new", false, corev1.PodReady)
+	w.pass(31)
+	assert.Contains(t, w.recorded(telemetry.Failover("old")), "failover 00-30")
+}
+
 func TestPodThatIsNeverScheduled(t *testing.T) {
 	w := newWorld(t)
 	w.pod(1, "new", false, "")
