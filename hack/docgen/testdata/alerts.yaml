@@ -88,18 +88,6 @@ tests:
       exp_annotations: {summary: "Volume bad is missing a replica and may lose quorum at the next failure."}
 - interval: 1m
   input_series:
-  - {series: 'remora_volume_size_bytes{volume="bad"}', values: 10000x30}
-  - {series: 'remora_volume_size_bytes{volume="good"}', values: 10000x30}
-  - {series: 'remora_volume_used_bytes{volume="bad"}', values: 6000+5x30}
-  - {series: 'remora_volume_used_bytes{volume="good"}', values: 6000+1x30}
-  alert_rule_test:
-  - alertname: RemoraVolumeFullSoon
-    eval_time: 30m
-    exp_alerts:
-    - exp_labels: {severity: warning, volume: bad}
-      exp_annotations: {summary: "At the current growth rate, volume bad will be full within a day."}
-- interval: 1m
-  input_series:
   - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="bad"}', values: 700x5}
   - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="good"}', values: 3600x5}
   alert_rule_test:
@@ -252,7 +240,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, volume: bad}
       exp_annotations: {summary: "Volume bad uses at least 95% of its inodes. Remove files that are not needed, or increase its size."}
-- interval: 4m # "good" is a block volume whose deleted files are not trimmed yet
+- interval: 4m # "good" is a block volume whose deleted files are not trimmed yet; "raw" has no file system
   input_series:
   - {series: 'remora_volume_filesystem_used_bytes{volume="bad"}', values: 40+0.3x95}
   - {series: 'remora_volume_filesystem_size_bytes{volume="bad"}', values: 100x95}
@@ -260,6 +248,8 @@ tests:
   - {series: 'remora_volume_filesystem_size_bytes{volume="good"}', values: 100x95}
   - {series: 'remora_volume_used_bytes{volume="good"}', values: 40+0.3x95}
   - {series: 'remora_volume_size_bytes{volume="good"}', values: 100x95}
+  - {series: 'remora_volume_used_bytes{volume="raw"}', values: 40+0.3x95}
+  - {series: 'remora_volume_size_bytes{volume="raw"}', values: 100x95}
   alert_rule_test:
   - alertname: RemoraVolumeFullSoon
     eval_time: 6h

@@ -55,13 +55,9 @@ spec:
       annotations:
         summary: Volume {{ $labels.volume }} is missing a replica and may lose quorum at the next failure.
     - alert: RemoraVolumeFullSoon
-      # The second half of the expression covers older sidecars that do not export the
-      # remora_volume_filesystem metrics.
       expr: |
-        (predict_linear(remora_volume_filesystem_used_bytes[6h], 86400) > remora_volume_filesystem_size_bytes
-        and remora_volume_filesystem_used_bytes > remora_volume_filesystem_size_bytes / 2)
-        or (predict_linear(remora_volume_used_bytes[6h], 86400) > remora_volume_size_bytes
-        and remora_volume_used_bytes > remora_volume_size_bytes / 2 unless remora_volume_filesystem_size_bytes)
+        predict_linear(remora_volume_filesystem_used_bytes[6h], 86400) > remora_volume_filesystem_size_bytes
+        and remora_volume_filesystem_used_bytes > remora_volume_filesystem_size_bytes / 2
       for: 15m
       labels: {severity: warning}
       annotations:
