@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -71,9 +72,11 @@ func (usageMetrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends the file system usage of each mounted volume whose usage is known.
+// Collect sends the file system usage of each mounted volume whose usage is known. The owner reports
+// that of a remote mount, except for a block-backed volume, whose file system it does not see.
 func (m usageMetrics) Collect(ch chan<- prometheus.Metric) {
-	for _, v := range m.s.owned() {
+	remoteDisks := slices.DeleteFunc(slices.Clone(m.s.remotes), func(v *volume) bool { return v.spec.FSType == "" })
+	for _, v := range append(m.s.owned(), remoteDisks...) {
 		u, st := v.usage(), v.status()
 		if u.Bytes == 0 || st.State != status.Mounted {
 			continue

@@ -50,6 +50,11 @@ func TestRemoteMounts(t *testing.T) {
 		s.ready(name + "-guest")
 	}
 	require.Contains(t, s.mustRemora("status"), "remote mount, served by the keeper on n")
+	for name := range modes {
+		s.until("the usage of "+name, func() bool { return s.object(s.bound(name)).Status.Used != "" })
+	}
+	require.Contains(t, s.kubectl("get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/block:9440/proxy/metrics"),
+		"remora_volume_filesystem_used_bytes{")
 	s.kubectl("delete", "pod", "files", "block", "--timeout=2m")
 	for name := range modes {
 		sums[name] += s.writeRandom(name+"-guest", "/data/more", 1)

@@ -111,6 +111,8 @@ type Node struct {
 	KeyService bool `json:"keyService,omitempty"`
 	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.
 	Throttled map[string]int `json:"throttled,omitempty"`
+	// Remote has Process.Remote of the sidecars, by volume ID.
+	Remote map[string]Usage `json:"remote,omitempty"`
 	// LostDevices has the UIDs of the pods with a raw device or a mount that has failed for good.
 	LostDevices []string  `json:"lostDevices,omitempty"`
 	Blocked     []Blocked `json:"blocked,omitempty"`

@@ -33,6 +33,10 @@ const (
 
 // Usage returns how full a volume is according to its sidecar, or the zero Usage if none reports.
 func (s *State) Usage(o *v1alpha1.VolumeObject) health.Usage {
+	// Only the pod's node can look into the file system of a block-backed volume.
+	if report := s.Nodes[o.PodNode()].Report; report != nil && o.Status.Remote && o.Status.FSType != "" {
+		return report.Remote[o.ID()]
+	}
 	return s.Replica(o, memberOn(new(o.Volume()), o.Status.OwnerNode)).Usage
 }
 

@@ -40,6 +40,14 @@ func TestUsageIsFreshAndIdleVolumesAreNotWritten(t *testing.T) {
 	require.LessOrEqual(t, writes, 4, "writes of a busy volume's status in two minutes")
 }
 
+func TestUsageOfARemoteBlockVolumeComesFromThePodsNode(t *testing.T) {
+	w := newWorld(t, 3)
+	o, usage := w.Volumes[0], health.Usage{Bytes: 100, UsedBytes: 96}
+	o.Status.Remote, o.Status.FSType, o.Status.Clients = true, "xfs", []v1alpha1.Client{{Node: "diskless"}}
+	w.Nodes["diskless"] = Node{Report: &health.Node{Remote: map[string]health.Usage{o.ID(): usage}}}
+	require.Equal(t, usage, w.Usage(o))
+}
+
 func TestUsageThresholds(t *testing.T) {
 	for resource, use := range map[string]func(*world, uint64){
 		"bytes":  func(w *world, percent uint64) { w.use(percent, 1) },

@@ -113,10 +113,11 @@ func (s *Store) Blocked() (all []health.Blocked) {
 	return all
 }
 
-// Merge returns a node's report with Replicas, Silent and Throttled set. If two processes report a
-// replica, the newer report wins.
+// Merge returns a node's report with Replicas, Remote, Silent and Throttled set. If two processes report a
+// replica or a remote mount, the newer report wins.
 func (s *Store) Merge() health.Node {
-	n := health.Node{Replicas: map[string]health.Replica{}, Silent: map[string]time.Duration{}}
+	n := health.Node{Replicas: map[string]health.Replica{}, Remote: map[string]health.Usage{},
+		Silent: map[string]time.Duration{}}
 	all := s.All()
 	oldestFirst := func(a, b *Process) int { return all[a].at.Compare(all[b].at) }
 	for _, p := range slices.SortedFunc(maps.Keys(all), oldestFirst) {
@@ -128,6 +129,7 @@ func (s *Store) Merge() health.Node {
 			replica.Written = 0
 			n.Replicas[health.ReplicaKey(replica.Volume, replica.ID)] = replica
 		}
+		maps.Copy(n.Remote, r.Remote)
 		if !p.Keeper && r.Throttled >= health.NotableThrottling {
 			if n.Throttled == nil {
 				n.Throttled = map[string]int{}

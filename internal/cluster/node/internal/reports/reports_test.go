@@ -39,13 +39,15 @@ func TestMergeTakesTheNewestReportAndTrustsOnlyKeepers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{}
 		silent := func(d time.Duration) map[string]time.Duration { return map[string]time.Duration{"n2": d} }
+		remote := map[string]health.Usage{"u2": {Bytes: 100, UsedBytes: 7}}
 		s.Put(&Process{Tenant: "bank", Keeper: true}, health.Process{Silent: silent(time.Hour)})
 		s.Put(&Process{Tenant: "shop", Keeper: true}, health.Process{Replicas: replica(report.Syncing, 1), Silent: silent(time.Minute)})
 		time.Sleep(time.Second)
-		s.Put(&Process{Tenant: "shop"}, health.Process{Replicas: replica(report.InSync, 1), Silent: silent(0)})
+		s.Put(&Process{Tenant: "shop"}, health.Process{Replicas: replica(report.InSync, 1), Silent: silent(0), Remote: remote})
 		n := s.Merge()
 		require.Equal(t, replica(report.InSync, 0)[0], n.Replica("u1", "a1"))
 		require.Equal(t, silent(time.Minute), n.Silent)
+		require.Equal(t, remote, n.Remote)
 
 		time.Sleep(health.Expiry + time.Second)
 		require.Empty(t, s.Merge().Replicas)
