@@ -55,7 +55,8 @@ func (s *sidecar) traceBlocked(ctx context.Context) {
 }
 
 var volumeBlocked = prometheus.NewDesc("remora_volume_blocked_seconds",
-	"Time for which the volume's writes have made no progress, or its remote mount has had no owner.", []string{"volume"}, nil)
+	"Time for which the volume's writes have made no progress, or its remote mount has had no owner. "+
+		"Waits for free space and for a state transfer do not count.", []string{"volume"}, nil)
 
 // blockedMetrics is a prometheus.Collector for the stalls.
 type blockedMetrics struct{ s *sidecar }

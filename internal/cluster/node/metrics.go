@@ -44,7 +44,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		aborted: counter("aborted_mounts_total",
 			"Mounts aborted because no sidecar served them for --hang-budget. Applications get I/O errors."),
 		remade: counter("remade_mounts_total",
-			"Volumes remounted after their FUSE connection closed. The containers that use them must be restarted."),
+			"Volumes remounted after their FUSE connection closed. Containers that started earlier keep the dead mount."),
 		devicesLost: counter("lost_devices_total", "Pods that must be recreated because a raw device has failed for good."),
 		handovers: counter("handovers_total",
 			"Same-node claims that another pod on the node took over when their owner ended."),
