@@ -45,7 +45,7 @@ func TestFairShares(t *testing.T) {
 		admin.configure(*fairValues)
 	}
 	quiet, noisy, rebuilt := admin.neighbor("quiet"), admin.neighbor("noisy"), admin.neighbor("rebuilt")
-	quiet.apply(statefulSet("db", 1, fio))
+	quiet.apply(statefulSet("db", 1, idleContainer()))
 	noisy.apply(statefulSet("db", 1, fio))
 	rebuilt.apply(oneReplica(statefulSet("db", 1, fio)))
 	for s, replicas := range map[*space]int{quiet: 3, noisy: 3, rebuilt: 1} {
@@ -54,7 +54,9 @@ func TestFairShares(t *testing.T) {
 	}
 	rebuilt.fio("db-0", "--rw=write --bs=1m --direct=1 --end_fsync=1 --size=3g")
 	p99 := func() time.Duration {
-		return quiet.fio("db-0", "--rw=write --bs=4k --fsync=1 --rate_iops=100 --time_based --runtime=10").Sync.Latency.Percentile["99.000000"]
+		latency, err := time.ParseDuration(strings.TrimSpace(quiet.inPod("db-0", "tools syncs /data/log")))
+		require.NoError(t, err)
+		return latency
 	}
 	terms := quiet.term("db-0") + noisy.term("db-0")
 	var alone, settling, beside []time.Duration

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -34,12 +33,7 @@ type fioDirection struct {
 	BytesPerSecond float64 `json:"bw_bytes"`
 }
 
-type fioJob struct {
-	Read, Write fioDirection
-	Sync        struct {
-		Latency struct{ Percentile map[string]time.Duration } `json:"lat_ns"`
-	}
-}
+type fioJob struct{ Read, Write fioDirection }
 
 // fio runs one job on the file /data/fio.
 func (s *space) fio(pod, options string) fioJob {
