@@ -19,11 +19,11 @@ func TestPlantedBugs(t *testing.T) {
 	const sim = "../cold -run TestFrozenSimulation -seeds 1000"
 	for _, bug := range []struct{ name, test, file, old, new string }{
 		{"T1 freeze does not wait for acknowledged writes", pointInTime, "freeze.go", "m.Sync(ctx)", "ctx.Err()"},
-		{"T1 the live state is uploaded", pointInTime, "send.go", "= image{st, ctx, q}", "= q.cfg.Replica.Store()"},
+		{"T1 the live state is uploaded", pointInTime, "send.go", "= image{st, ctx, q}", "= q.cfg.Replica.Store().Exporter"},
 		{"T1 overwritten data is not preserved",
 			store + " -run TestFrozenStates", store + "apply.go", "s.Freezer.preserve(entries)", ""},
-		{"T1 a restart frees the slots of frozen states", store + " -run TestFreedSlotsStayFrozen", store + "reclaim.go",
-			"s.Freezer.frozen.parkOld(a)", ""},
+		{"T1 a restart frees the slots of frozen states", store + " -run TestFreedSlotsStayFrozen", store + "undolog.go",
+			"return l.adopt(last)", "defer clear(l.slots); return l.adopt(last)"},
 		{"T1 a matching checksum alone is trusted", store + " -run TestFrozenBlockOfTheSameChecksum",
 			store + "frozenstate.go", "inArena.Without(changed)", "inArena.Or(inArena.And(changed))"},
 		{"T1 the undo log is not synced", "../../internal/replication -run TestCrashPointsOfSnapshots -points 10000",

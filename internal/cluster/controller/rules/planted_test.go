@@ -67,7 +67,7 @@ func TestPlantedBugs(t *testing.T) {
 		{"a key without a backup is not rewrapped", "TestTheKeyOfARestoreInProgressIsRewrapped",
 			"internal/cluster/controller/internal/rewrap/rewrap.go", "if exists[name] {", "if exists[name] || need.By.Kind != needs.KindPurged {"},
 		{"a tombstone does not keep its class", "TestAClassThatIsNeededIsKept", "webhook/admission/classinuse.go",
-			"h.mode == webhook.Node", "false"},
+			"h.mode == webhook.Node", "h.mode == webhook.Node && false"},
 		{"an undeleted clone is abandoned", "TestAnUndeletedVolumeIsNotAbandoned", "internal/cluster/controller/claims/provision.go",
 			"volume.IsRevived(o)", "false"},
 		{"a clone's size is checked only once", "TestACloneOfAGrownSourceIsRefused",

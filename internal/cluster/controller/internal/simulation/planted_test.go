@@ -23,12 +23,16 @@ func TestPlantedBugs(t *testing.T) {
 		simulation = controller + "internal/simulation/"
 	)
 	replace := func(file, old, new string) planted.Edit { return planted.Edit{File: file, Old: old, New: new} }
-	noGuard := replace(controller+"internal/access/access.go", "protection.NewGuard(c.Live, namespace)", `protection.NewGuard(c.Live, "other")`)
+	// Without the rest of the guard, the simulation would stop at the violation of another property.
+	unguarded := func(which string) planted.Edit {
+		return replace(controller+"internal/protection/protection.go", "if applies(need) &&", "if !("+which+") && applies(need) &&")
+	}
+	noSourceGuard := unguarded("!need.Unresolved")
 	for _, bug := range []struct {
 		name, violates string
 		edits          []planted.Edit
 	}{
-		{"a missing pin releases the source of a lazy clone", "can be (read|completed)", []planted.Edit{noGuard,
+		{"a missing pin releases the source of a lazy clone", "can be (read|completed)", []planted.Edit{noSourceGuard,
 			replace(datasource+"volumes.go", "case releasable(o):", "case releasable(o) || r.lacksPin(ctx, o):"),
 			replace(datasource+"pins.go", "// unpin drops", `func (r *Volumes) lacksPin(ctx context.Context, o *v1alpha1.VolumeObject) bool {
 				if o.Status.Phase != v1alpha1.VolumeReady || o.Status.Source.ID == "" { return false }
@@ -41,13 +45,14 @@ func TestPlantedBugs(t *testing.T) {
 			replace(controller+"snapshots/classschedule.go", "return !volume.NeedsBackup(o) ||", "return !c.state.InUse(o) || !volume.NeedsBackup(o) ||")}},
 		{"a pod keeps its lost device", "lost its device is replaced", []planted.Edit{
 			replace(controller+"rules/pods.go", "if p.DeviceLost(pod) &&", "if false &&")}},
-		{"the pin of an unmounted claim stays lost", "can be (read|completed)", []planted.Edit{noGuard,
+		{"the pin of an unmounted claim stays lost", "can be (read|completed)", []planted.Edit{noSourceGuard,
 			replace(datasource+"pins.go", `o.Status.Source.ID == ""`, "true")}},
 		{"a key is dropped although snapshots need it", "can be read", []planted.Edit{
 			replace("volume/needs/keys.go", `usedBucket || !classExists || url != ""`, `_, _ = usedBucket, classExists; url != ""`),
 			replace("volume/needs/keys.go", `source != ""`, "false"),
 			replace("volume/needs/keys.go", "range o.Status.Volumes", "range o.Status.Volumes[:0]")}},
-		{"retention deletes the snapshot of a content", "every ready VolumeSnapshot can be read", []planted.Edit{noGuard,
+		{"retention deletes the snapshot of a content", "every ready VolumeSnapshot can be read", []planted.Edit{
+			unguarded("need.By.IsContent()"),
 			replace("tiering/inventory/guard.go", "len(g.Members) == 1 && !Managed(g.Name)", "false")}},
 		{"a key without a backup is not rewrapped", "can be read", []planted.Edit{
 			replace(controller+"internal/rewrap/rewrap.go", "if exists[name] {", "if exists[name] || need.By.Kind != needs.KindPurged {")}},
