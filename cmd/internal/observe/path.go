@@ -37,8 +37,8 @@ func pathCommand(program string, t Target) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)
 			} else if paths[inode] == "" {
-				return fmt.Errorf("inode %s was not found in volume %s, so its file is probably deleted; to search a huge or "+
-					"block-backed volume, run find MOUNT -inum %[1]s in the pod", inode, volume)
+				return fmt.Errorf("inode %s was not found in volume %s: its file is deleted, or the volume is shared, "+
+					"block-backed or too large to search; run find MOUNT -inum %[1]s in the pod", inode, volume)
 			}
 			_, err = plain.Fprintf(cmd.OutOrStdout(), "%s\n", paths[inode])
 			return err
