@@ -86,7 +86,24 @@ func (w *world) stallCache() bool {
 	}
 	w.after(d, func() { w.changed = true })
 	w.log("the watch of %v stalls for %v", k, d)
+	if k == reflect.TypeFor[*corev1.Pod]() && w.remote {
+		w.restartClient() // otherwise, hardly any stall would hide a new client
+	}
 	return true
+}
+
+// restartClient replaces a pod that uses a shared volume, if there is one.
+func (w *world) restartClient() {
+	pod := pick(w, func(pod *corev1.Pod) bool {
+		if pod.Namespace == system || pod.Status.Phase != corev1.PodRunning {
+			return false
+		}
+		o := w.volumeOfPod(pod)
+		return o != nil && o.Shared()
+	})
+	if pod != nil {
+		w.remove(pod)
+	}
 }
 
 // skewClock changes the clock of a node or of the API server, within what
