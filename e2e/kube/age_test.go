@@ -28,7 +28,8 @@ const (
 	agedImage    = "remora:aged"
 )
 
-// shortTimers shortens the periods that users cannot configure.
+// shortTimers shortens the periods that users cannot configure. It also shrinks the memtables, which
+// double up to their limit: those of a quiet volume would still be growing after an hour.
 func shortTimers() []planted.Edit {
 	return []planted.Edit{
 		{File: "internal/cluster/node/internal/certificates/certificates.go", Old: "24 * time.Hour", New: "3 * time.Minute"},
@@ -37,6 +38,7 @@ func shortTimers() []planted.Edit {
 		{File: "internal/replication/catchup/scrub.go", Old: "10 * time.Minute", New: "30 * time.Second"},
 		{File: "tiering/ship/shipper.go", Old: "cfg.BaseSegments, 720", New: "cfg.BaseSegments, 60"},
 		{File: "tiering/catalogue/sweep.go", Old: "24 * time.Hour", New: "2 * time.Minute"},
+		{File: "cachefs/store/sharedmemory.go", Old: "defaultMemTableBytes = 4 << 20", New: "defaultMemTableBytes = 512 << 10"},
 	}
 }
 
