@@ -130,5 +130,11 @@ func (w *world) isUnlistedClient(pod *corev1.Pod) bool {
 		return false
 	}
 	o := w.volumeOfPod(pod)
-	return o != nil && o.Shared() && !volume.ActivityOf(o).Is(volume.Superseded) && new(o.Volume()).Client(string(pod.UID)) == nil
+	if o == nil || !o.Shared() {
+		return false
+	}
+	// A superseded volume evicts its pods. They may still be terminating after it has been discarded.
+	a := volume.ActivityOf(o)
+	evicted := a.Is(volume.Superseded) || a.Is(volume.Standby) && deleting(pod)
+	return !evicted && new(o.Volume()).Client(string(pod.UID)) == nil
 }
