@@ -71,10 +71,21 @@ const maxStall = 45 * time.Second
 
 // stallCache makes the controller's cache of one kind fall behind the others.
 func (w *world) stallCache() bool {
-	k := reflect.TypeOf(oneOf[any](w, &v1alpha1.VolumeObject{}, &v1alpha1.VolumeObject{}, &v1alpha1.Snapshot{},
+	return w.stallWatch(reflect.TypeOf(oneOf[any](w, &v1alpha1.VolumeObject{}, &v1alpha1.VolumeObject{}, &v1alpha1.Snapshot{},
 		&snapv1.VolumeSnapshotContent{}, &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}, &corev1.Pod{},
 		&corev1.ConfigMap{}, &corev1.Secret{}, &corev1.Node{}, &coordinationv1.Lease{}, &policyv1.PodDisruptionBudget{},
-		&v1alpha1.VolumeClass{}))
+		&v1alpha1.VolumeClass{})))
+}
+
+// hideNewClient sometimes stalls the watch of pods as a pod with a shared volume is created. Hardly any
+// stall would meet one by chance.
+func (w *world) hideNewClient(pod *corev1.Pod) {
+	if o := w.volumeOfPod(pod); !w.calm && o != nil && o.Shared() && w.chance(15) {
+		w.stallWatch(reflect.TypeFor[*corev1.Pod]())
+	}
+}
+
+func (w *world) stallWatch(k kind) bool {
 	c := w.controller
 	if c == nil || c.cache == nil || c.cache.isStalled(k) {
 		return false
@@ -86,24 +97,7 @@ func (w *world) stallCache() bool {
 	}
 	w.after(d, func() { w.changed = true })
 	w.log("the watch of %v stalls for %v", k, d)
-	if k == reflect.TypeFor[*corev1.Pod]() && w.remote {
-		w.restartClient() // otherwise, hardly any stall would hide a new client
-	}
 	return true
-}
-
-// restartClient replaces a pod that uses a shared volume, if there is one.
-func (w *world) restartClient() {
-	pod := pick(w, func(pod *corev1.Pod) bool {
-		if pod.Namespace == system || pod.Status.Phase != corev1.PodRunning {
-			return false
-		}
-		o := w.volumeOfPod(pod)
-		return o != nil && o.Shared()
-	})
-	if pod != nil {
-		w.remove(pod)
-	}
 }
 
 // skewClock changes the clock of a node or of the API server, within what

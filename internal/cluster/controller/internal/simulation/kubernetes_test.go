@@ -122,6 +122,7 @@ func (w *world) syncStatefulSet(set *appsv1.StatefulSet) {
 		pod.Namespace, pod.Name, pod.OwnerReferences = set.Namespace, set.Name+"-0", ownedBy(set)
 		w.inject(pod)
 		setRunning(pod, false)
+		w.hideNewClient(pod)
 		w.create(pod)
 	}
 }

@@ -23,7 +23,7 @@ func TestPlantedBugs(t *testing.T) {
 		simulation = controller + "internal/simulation/"
 	)
 	replace := func(file, old, new string) planted.Edit { return planted.Edit{File: file, Old: old, New: new} }
-	// Without the rest of the guard, the simulation would stop at the violation of another property.
+	// The rest of the guard stays, so that only the planted bug can cause the violation.
 	unguarded := func(which string) planted.Edit {
 		return replace(controller+"internal/protection/protection.go", "if applies(need) &&", "if !("+which+") && applies(need) &&")
 	}
@@ -116,7 +116,8 @@ func TestPlantedBugs(t *testing.T) {
 		{"a class switches buckets without a copy", "can be read", []planted.Edit{
 			replace(controller+"internal/bucketmove/steps.go", "err = j.copy(ctx, true)", "err = nil")}},
 		{"a move keeps an outdated catalog", "can be read", []planted.Edit{
-			replace("tiering/move/move.go", "case to.catalog == nil || from.supersedes(to, m.cfg.FromURL):", "case to.catalog == nil:")}},
+			replace("tiering/move/move.go", "case to.catalog == nil || from.supersedes(to, m.cfg.FromURL):", "case to.catalog == nil:"),
+			replace("tiering/move/move.go", "|| to.descendsFrom(from):", "|| to.catalog != nil:")}},
 		{"a move ignores the writes during its last step", "can be read", []planted.Edit{
 			replace(simulation+"bucket_test.go", "err == nil && r.w.isPaused(r.ref)", "false")}},
 		{"a class drops the bucket of its Snapshots", "every stored Snapshot", []planted.Edit{
@@ -135,10 +136,11 @@ func TestPlantedBugs(t *testing.T) {
 			replace(datasource+"replica.go", `worker == "" && NeverWritten(from)`, `worker == "" && from != nil`)}},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
-			out := planted.Run(t, root, bug.edits, "-ldflags=-w", filepath.Join(root, simulation), "-run", "^TestSimulation$", "-seeds=1000")
-			violation := regexp.MustCompile(`seed \d+: violation of "[^"]*` + bug.violates + `.*`).FindString(out)
-			require.NotEmpty(t, violation, out)
-			t.Log(violation)
+			want := `violation of "[^"]*` + bug.violates
+			out := planted.Run(t, root, bug.edits, "-ldflags=-w", filepath.Join(root, simulation), "-run", "^TestSimulation$",
+				"-seeds=1000", "-until", want)
+			require.Regexp(t, want, out)
+			t.Log(regexp.MustCompile(`seed \d+: violation.*`).FindAllString(out, -1))
 		})
 	}
 }

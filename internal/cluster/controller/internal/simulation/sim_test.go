@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -25,6 +26,7 @@ var (
 	seed      = flag.Uint64("seed", 0, "run only this seed, and print its events")
 	twice     = flag.Bool("twice", false, "run each seed twice, and compare the hashes of its events")
 	keepGoing = flag.Bool("keep-going", false, "continue after a seed has failed")
+	until     = flag.String("until", "", "continue until a violation matches this regular expression")
 )
 
 // TestSimulation runs the seeds that the flags select, and stops at the first violation.
@@ -34,7 +36,7 @@ func TestSimulation(t *testing.T) {
 		first, n, events = *seed, 1, os.Stdout
 	}
 	tuneRuntime(t)
-	counts := map[string]int{}
+	counts, last := map[string]int{}, regexp.MustCompile(*until)
 	for s := first; s < first+n; s++ {
 		var err error
 		if *twice {
@@ -46,7 +48,7 @@ func TestSimulation(t *testing.T) {
 			fmt.Printf("seed %d: %v\nto replay it: make sim-cluster SEED=%[1]d\n", s, err) // unlike t.Log, at once
 			t.Fail()
 		}
-		if t.Failed() && !*keepGoing {
+		if t.Failed() && !*keepGoing && last.MatchString(fmt.Sprint(err)) {
 			return
 		}
 	}
