@@ -59,17 +59,19 @@ func (m *Move) Size(ctx context.Context) (int64, error) {
 	return bytes, err
 }
 
-// volumes returns the volumes that have objects in the source, and the size of these without catalogs.
-func (m *Move) volumes(ctx context.Context) (_ []pack.Volume, bytes int64, _ error) {
-	ids := map[pack.Volume]bool{}
+// volumes reports for each volume with objects in the source whether it has a snapshot's manifest, and
+// returns the size of these objects without catalogs.
+func (m *Move) volumes(ctx context.Context) (hasSnapshot map[pack.Volume]bool, bytes int64, _ error) {
+	hasSnapshot = map[pack.Volume]bool{}
 	err := m.cfg.From.List(ctx, pack.Volumes, func(o bucket.Object) {
 		if id, ok := pack.VolumeOf(o.Key); ok {
-			if ids[id] = true; o.Key != id.Catalogue() {
+			_, isManifest := id.ParseManifestKey(o.Key)
+			if hasSnapshot[id] = hasSnapshot[id] || isManifest; o.Key != id.Catalogue() {
 				bytes += o.Size
 			}
 		}
 	})
-	return slices.Sorted(maps.Keys(ids)), bytes, inSource(err)
+	return hasSnapshot, bytes, inSource(err)
 }
 
 // Prepare copies the bulk of the data, and detects conflicts.
@@ -85,7 +87,7 @@ func (m *Move) pass(ctx context.Context, final bool) error {
 	if err != nil {
 		return inSource(err)
 	}
-	ids, _, err := m.volumes(ctx)
+	hasSnapshot, _, err := m.volumes(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,8 +96,9 @@ func (m *Move) pass(ctx context.Context, final bool) error {
 		return inTarget(err)
 	}
 	newer, deleted := map[pack.Volume]bool{}, there.DeletedIn(listed)
-	for _, id := range ids {
-		if newer[id], err = m.copyVolume(ctx, id, listed.Volume(id) != nil, deleted[id], final); err != nil {
+	for _, id := range slices.Sorted(maps.Keys(hasSnapshot)) {
+		v := sourceVolume{id: id, listed: listed.Volume(id) != nil, hasSnapshot: hasSnapshot[id]}
+		if newer[id], err = m.copyVolume(ctx, v, deleted[id], final); err != nil {
 			return fmt.Errorf("volume %s: %w", id, err)
 		}
 	}
@@ -112,9 +115,20 @@ func (m *Move) target() *inventory.Client {
 	return &inventory.Client{Bucket: m.cfg.To, Tenant: m.cfg.Tenant}
 }
 
+// sourceVolume is a volume with objects in the source.
+type sourceVolume struct {
+	id          pack.Volume
+	listed      bool // by the inventory
+	hasSnapshot bool
+}
+
+// ErrLostCatalog means that the source lists a volume whose catalog is missing.
+var ErrLostCatalog = errors.New("the previous bucket has lost the catalog; fix: run remora bucket repair there")
+
 // copyVolume reports whether it has left the volume alone, because the target has a newer version. deleted
 // names the volume's groups that only the target lists, as after an earlier move in the other direction.
-func (m *Move) copyVolume(ctx context.Context, id pack.Volume, listed bool, deleted []string, final bool) (newer bool, _ error) {
+func (m *Move) copyVolume(ctx context.Context, v sourceVolume, deleted []string, final bool) (newer bool, _ error) {
+	id := v.id
 	from, err := readVersion(ctx, m.cfg.From, id)
 	if err != nil {
 		return false, inSource(err)
@@ -124,9 +138,11 @@ func (m *Move) copyVolume(ctx context.Context, id pack.Volume, listed bool, dele
 		return false, inTarget(err)
 	}
 	switch {
+	case from.catalog == nil && v.listed && v.hasSnapshot:
+		return false, ErrLostCatalog
 	case to.catalog == nil || from.supersedes(to, m.cfg.FromURL):
-	case from.catalog == nil && listed:
-		return false, errors.New("the previous bucket has lost the catalog; fix: run remora bucket repair there")
+	case from.catalog == nil && v.listed:
+		return false, ErrLostCatalog
 	case from.catalog == nil || to.descendsFrom(from):
 		return true, nil
 	default:

@@ -117,6 +117,24 @@ func TestAMoveCopiesWhatChangesMeanwhile(t *testing.T) {
 	}
 }
 
+// Otherwise a repair of the previous bucket during the move would leave the new one without the catalog.
+func TestAMoveWaitsForTheRepairOfALostCatalog(t *testing.T) {
+	ctx, from, to := t.Context(), newStore(t, "first"), newStore(t, "second")
+	from.snapshot("a", "1")
+	m, key := from.moveTo(to), pack.Volume("a").Catalogue()
+	require.NoError(t, m.Prepare(ctx))
+	catalog, _, err := from.in.Bucket.GetAll(ctx, key, 1<<20)
+	require.NoError(t, err)
+	require.NoError(t, from.Delete(ctx, key))
+	require.ErrorIs(t, m.Finish(ctx), move.ErrLostCatalog)
+	require.Empty(t, to.groups())
+
+	_, err = from.in.Bucket.PutNew(ctx, key, bucket.Bytes(catalog))
+	require.NoError(t, err)
+	require.NoError(t, m.Finish(ctx))
+	require.Equal(t, []string{"1"}, to.groups())
+}
+
 func TestAMoveCanStopAtEveryWrite(t *testing.T) {
 	for stop, done := int64(0), false; !done; stop++ {
 		from, to := newStore(t, "first"), newStore(t, "second")
