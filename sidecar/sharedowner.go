@@ -156,7 +156,7 @@ func (sv *sharedVolume) serveClients(ctx context.Context, o *sharedOwner) error 
 	o.server = remote.NewServer(ctx, remote.ServerConfig{
 		FS: o.fs, Sole: o.binding.Object().Remote, Device: o.device.Load(), Formatted: o.markFormatted,
 		Confirm: o.confirm, Standing: o.standing, ApplyFSGroup: o.applyFSGroup, Limiter: o.limiter,
-		Caching: o.allowsCaching, GrantTotal: &sv.s.shared.grants, PodName: o.podName,
+		Caching: o.allowsCaching, GrantTotal: &sv.s.shared.grants, PodName: o.podName, SyncWrites: o.spec.SyncWrites,
 		Conflict: func(c remote.Conflict) { tasks.Go(func() { o.reportConflict(ctx, c) }) },
 		Fence:    o.fence.Await, AwaitsRepair: o.group.AwaitsRepair,
 		Trace: o.trace, Metrics: metrics, Logger: sv.s.cfg.Logger.With("volume", sv.name),

@@ -263,7 +263,8 @@ func (k *call) write() error {
 	if !k.caller.Misses.Pending() {
 		err = cmp.Or(err, k.endAppend())
 	}
-	if s := k.c.s; k.Flags&WriteReportSpace != 0 && !s.limited() && !s.changes.followed(k.Ino, k.caller.Client, s.now()) {
+	if s := k.c.s; k.Flags&WriteReportSpace != 0 && !s.cfg.SyncWrites && !s.limited() &&
+		!s.changes.followed(k.Ino, k.caller.Client, s.now()) {
 		k.reply.Limit = k.fs.Statfs().Avail / uint64(max(len(k.fs.Clients()), 1))
 	}
 	return err

@@ -41,6 +41,8 @@ type ServerConfig struct {
 	FS *cachefs.FS // opened with cachefs.SharedSession
 	// Sole must equal cachefs.Config.SoleClient; see sole.go.
 	Sole bool
+	// SyncWrites keeps the clients of a shared volume from writing behind, by granting them no space.
+	SyncWrites bool
 	// Device is set for a block volume. Formatted then records that the client has created its file system.
 	Device    *cachefs.Device
 	Formatted func(context.Context) error

@@ -130,6 +130,21 @@ func TestFloodOfLocks(t *testing.T) {
 	})
 }
 
+// A client writes behind only within the space that the owner has granted.
+func TestSyncWritesGrantNoSpace(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
+		write := Request{Op: OpWrite, Ino: file, Data: []byte("x"), Flags: WriteReportSpace}
+		require.Positive(t, a.do(write).Limit)
+		previous := a.w.owner()
+		a.w.syncWrites = true
+		a.w.takeOver()
+		previous.kill()
+		reply := a.do(write)
+		require.NoError(t, reply.Err())
+		require.Zero(t, reply.Limit)
+	})
+}
+
 func TestClientLimit(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, b *pod, _ meta.Ino) {
 		for i := range cachefs.MaxClients - 2 {

@@ -30,6 +30,7 @@ type world struct {
 	metrics    *Metrics
 	running    sync.WaitGroup
 	sole       bool                        // the volume is not shared
+	syncWrites bool                        // of new owners
 	disk       meta.Ino                    // if not 0, new owners serve this file as a raw disk
 	fence      func(context.Context) error // of new owners; may be nil
 	start      time.Time
@@ -93,7 +94,7 @@ func (w *world) takeOver() {
 		device = fs.Device(w.disk)
 	}
 	o := &owner{kill: kill, server: NewServer(ctx, ServerConfig{FS: fs, Confirm: log.confirm, Standing: w.standingOf,
-		Sole: w.sole, Device: device, Fence: w.fence, Clock: w.clock(100), grantLimit: w.grantLimit,
+		Sole: w.sole, SyncWrites: w.syncWrites, Device: device, Fence: w.fence, Clock: w.clock(100), grantLimit: w.grantLimit,
 		Caching: func() bool { return !w.uncached.Load() }, Metrics: metrics, Logger: logger})}
 	w.running.Go(func() {
 		defer fs.Close()
