@@ -30,10 +30,7 @@ import (
 //
 // For a raw disk, step 2 extends the file instead of formatting it, and step 3 gives the device that size.
 
-const (
-	mountRetryInterval = 5 * time.Second // delay between mount attempts
-	unmountTimeout     = 2 * time.Minute // the pod's grace period may expire earlier
-)
+const mountRetryInterval = 5 * time.Second // delay between mount attempts
 
 // openDevice checks that the volume's existing data matches the requested mode, filesystem or
 // block. For a block volume it then opens the device.
@@ -232,9 +229,8 @@ func (s *sidecar) hasDisks() bool {
 	return slices.ContainsFunc(s.allVolumes(), func(v *volume) bool { return v.spec.FSType != "" })
 }
 
+// unmountDisks has no timeout, because the pod's grace period decides how long the writeback may take.
 func (s *sidecar) unmountDisks(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, unmountTimeout)
-	defer cancel()
 	var all sync.WaitGroup
 	for _, v := range s.allVolumes() {
 		if v.device.Load() == nil && v.remoteDisk.Load() == nil {
