@@ -114,6 +114,8 @@ func TestSharedAcrossNodes(t *testing.T) {
 	s.kill(s.pod("n2"), "remora")
 	t.Log("pause after a killed sidecar:", w.advance(otherThan()...))
 	w.requireCurrentCache()
+	inode := s.inPod("n3", "mkdir /data/logs && touch /data/logs/today && stat -c %i /data/logs/today")
+	require.Equal(t, "/logs/today\n", s.mustRemora("trace", "path", w.volume, strings.TrimSpace(inode)))
 	s.expand("shared", "2Gi")
 	require.Contains(t, s.inPod("n3", "df -m /data"), " 2048 ")
 	owner := w.owner()

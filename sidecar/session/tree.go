@@ -18,7 +18,11 @@ func (s *Session) Entries(dir, after uint64) (entries []telemetry.Entry) {
 	if s.stopping.Load() {
 		return nil
 	}
-	_ = s.fileSystem(&cachefs.Caller{}).ReadDir(meta.Ino(dir), after, func(e meta.CookieEntry) bool { // the directory may have been removed
+	fs := s.fileSystem(&cachefs.Caller{})
+	if s.remote != nil { // a shared volume
+		fs = s.remote.mapped.View(&cachefs.Caller{})
+	}
+	_ = fs.ReadDir(meta.Ino(dir), after, func(e meta.CookieEntry) bool { // the directory may have been removed
 		entries = append(entries, telemetry.Entry{
 			Name: e.Name, Inode: uint64(e.Ino), Cookie: e.Cookie, IsDir: e.Type == syscall.DT_DIR,
 		})

@@ -37,7 +37,7 @@ func pathCommand(program string, t Target) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)
 			} else if paths[inode] == "" {
-				return fmt.Errorf("inode %s was not found in volume %s: its file is deleted, or the volume is shared, "+
+				return fmt.Errorf("inode %s was not found in volume %s: its file is deleted, or the volume is "+
 					"block-backed or too large to search; run find MOUNT -inum %[1]s in the pod", inode, volume)
 			}
 			_, err = plain.Fprintf(cmd.OutOrStdout(), "%s\n", paths[inode])
