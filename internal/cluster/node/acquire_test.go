@@ -331,6 +331,28 @@ func TestEngineLocal(t *testing.T) {
 		"refusing to start with an empty directory")
 }
 
+func TestEngineLocalWaitsForAForceDeletedPod(t *testing.T) {
+	r := newRig(t, nil)
+	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/scratch", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Engine: v1alpha1.EngineLocal}})
+	attributes := map[string]string{"kind": "local", "volume": "data", "class": "scratch", "size": "1048576"}
+	create := func() *corev1.Pod {
+		return r.api.pod("default", "p", "n1", nil, func(p *corev1.Pod) {
+			p.Spec.InitContainers = nil
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", CSI: &corev1.CSIVolumeSource{Driver: "remora.dev", VolumeAttributes: attributes}}}
+		})
+	}
+	old := create()
+	require.NoError(t, r.publish(old, "data", attributes))
+	r.plugin.kill()
+	r.start()
+	next := create()
+	require.ErrorContains(t, r.publish(next, "data", attributes), "still mounted in pod p")
+	require.Len(t, r.mounts(), 1)
+	r.unpublish(old, "data")
+	require.NoError(t, r.publish(next, "data", attributes))
+	r.unpublish(next, "data")
+}
+
 func TestEngineLocalTakesFSGroupAndSize(t *testing.T) {
 	r := newRig(t, nil)
 	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/scratch", v1alpha1.VolumeClass{Spec: v1alpha1.VolumeClassSpec{Engine: v1alpha1.EngineLocal}})

@@ -19,6 +19,13 @@ func (n *node) publishLocal(p *pod, q request, a *admission, mountPoint *host.Di
 	if !ok || !v.Local {
 		return refuse("NotInjected", codes.PermissionDenied, "volume %q does not use engine local", q.target.volume)
 	}
+	// A bind mount cannot be aborted, so a force-deleted pod has to exit first.
+	for _, other := range n.pods.allPods() {
+		if other != p && other.id.Namespace == p.id.Namespace && other.hasLocal(v.Name) {
+			return refuse("VolumeBusy", codes.FailedPrecondition, "Volume %s is still mounted in pod %s (%s); this pod "+
+				"starts once the kubelet has stopped that one", v.Name, other.id.Name, other.id.UID)
+		}
+	}
 	tenant, err := n.disks.parentOf(q.pod.Namespace, v.Disk, false)
 	var dir *host.Dir
 	if err == nil {
@@ -43,11 +50,29 @@ func (n *node) publishLocal(p *pod, q request, a *admission, mountPoint *host.Di
 	if err := host.Bind(dir, mountPoint, host.NoDev); err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	p.locals[q.target.volume] = q.target.path
+	p.setLocal(q.target.volume, q.target.path)
 	if err := n.save(p); err != nil {
-		delete(p.locals, q.target.volume)
+		p.setLocal(q.target.volume, "")
 		return status.Error(codes.Internal, errors.Join(err, host.Detach(q.target.path)).Error())
 	}
 	n.cfg.Logger.Info("bind-mounted a local volume", "namespace", q.pod.Namespace, "pod", q.pod.Name, "volume", v.Name)
 	return nil
+}
+
+// setLocal records the target path of a volume of kind local, or removes it if target is empty. The
+// caller holds p.mu.
+func (p *pod) setLocal(volume, target string) {
+	p.live.Lock()
+	defer p.live.Unlock()
+	if p.locals[volume] = target; target == "" {
+		delete(p.locals, volume)
+	}
+}
+
+// hasLocal reports whether the directory of the named Volume is mounted in the pod.
+func (p *pod) hasLocal(name string) bool {
+	v, _ := p.admission.Load().byName(name)
+	p.live.Lock()
+	defer p.live.Unlock()
+	return p.locals[v.Volume] != ""
 }

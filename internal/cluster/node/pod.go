@@ -38,7 +38,6 @@ type pod struct {
 	mu     sync.Mutex
 	mounts map[string]*mounted // by the volume's name in the pod spec
 	disks  string              // target path of the volume of kind disks; empty if unpublished
-	locals map[string]string   // target paths of volumes of kind local, by name in the pod spec
 	server *holder.Server      // nil until the pod's socket is served
 	stop   context.CancelFunc
 	served sync.WaitGroup
@@ -47,6 +46,7 @@ type pod struct {
 	live       sync.Mutex
 	serving    map[string]*serving // same keys as mounts
 	shares     map[string]share    // by name in the pod spec; changed only while mu is also held
+	locals     map[string]string   // target paths of volumes of kind local; keys and locking as for shares
 	asking     bool                // pollTermination is running
 	ending     bool                // the pod is terminating
 	ended      bool                // all of the pod's containers have exited

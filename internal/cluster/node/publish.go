@@ -265,7 +265,7 @@ func (n *node) forget(p *pod, t target) error {
 		}
 	}
 	if p.locals[t.volume] == t.path {
-		delete(p.locals, t.volume)
+		p.setLocal(t.volume, "")
 	}
 	if p.disks == t.path {
 		p.disks = ""

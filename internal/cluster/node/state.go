@@ -116,9 +116,7 @@ func (n *node) recoverPod(file string) error {
 		if target, err = stillMounted(target); err != nil {
 			return err
 		}
-		if target != "" {
-			p.locals[volume] = target
-		}
+		p.setLocal(volume, target)
 	}
 	for volume, shared := range s.Shares {
 		if connection, _ := holder.ConnectionAt(shared.Target); connection != 0 { // 0 after an error
