@@ -44,8 +44,6 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 			}
 		case err != nil:
 			return nil, err
-		case m.Volume != "" && m.Volume != c.Volume:
-			return nil, fmt.Errorf("the snapshots belong to volume %s, not %s: correct the name", m.Volume, c.Volume)
 		default:
 			c.Owner = m.Position.Owner
 		}
@@ -56,6 +54,9 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 		m.Packs, m.Pages, m.PackList = nil, nil, nil // these can take megabytes, and only the position is needed later
 		manifests = append(manifests, m)
 	}
+	if err := checkName(c.Volume, manifests); err != nil {
+		return nil, err
+	}
 	r.addUnfinished(c, old, lastHolder)
 	r.addPacks(c, lastHolder)
 	if err := r.addGroups(ctx, c); err != nil {
@@ -65,6 +66,22 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 		c.Site = &pack.Site{State: pack.SiteUnknown, Since: r.now} // an outdated catalog may name a former site
 	}
 	return c, r.addLogs(ctx, c, manifests)
+}
+
+// checkName fails if the manifests have names, and none has the given one. They can have several, because
+// each site of a standby has its own name for the volume.
+func checkName(name string, manifests []*pack.Manifest) error {
+	other := ""
+	for _, m := range manifests {
+		if m.Volume == name {
+			return nil
+		}
+		other = cmp.Or(m.Volume, other)
+	}
+	if other != "" {
+		return fmt.Errorf("the snapshots belong to volume %s, not %s: correct the name", other, name)
+	}
+	return nil
 }
 
 func isCorrupt(err error) bool {

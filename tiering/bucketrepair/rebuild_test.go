@@ -20,3 +20,11 @@ func TestScatteredPacksFitInARebuiltCatalog(t *testing.T) {
 	require.Equal(t, []pack.Held{{Upload: 1, End: pack.MaxRanges + 100, Until: 2}}, c.Packs)
 	require.Len(t, c.Garbage, 1)
 }
+
+func TestEachSiteCanNameTheVolume(t *testing.T) {
+	manifests := []*pack.Manifest{{Volume: "shop/pvc-east"}, {Volume: "shop/pvc-west"}, {}}
+	require.NoError(t, checkName("shop/pvc-east", manifests))
+	require.NoError(t, checkName("shop/pvc-west", manifests))
+	require.ErrorContains(t, checkName("shop/other", manifests), "belong to volume shop/pvc-west")
+	require.NoError(t, checkName("shop/other", manifests[2:]))
+}

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -45,7 +46,7 @@ func (c *Client) Repair(ctx context.Context, e Evidence, dryRun bool) (faults []
 	if err != nil {
 		return nil, err
 	}
-	intact, lost, err := c.checkKeys(ctx, inv, e)
+	intact, lost, err := c.checkKeys(ctx, inv, &e)
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +92,14 @@ func (c *Client) reset(ctx context.Context) error {
 	return err
 }
 
-// checkKeys reads the wrapped keys that exist or are listed, and returns the IDs of their recovery keys.
-func (c *Client) checkKeys(ctx context.Context, inv *Inventory, e Evidence) (intact, lost []string, _ error) {
+// checkKeys reads the wrapped keys that exist or are listed, and returns the IDs of their recovery keys. It
+// sets e.Volume.Name to the name that the inventory or a key records: for a claim, that is the claim's name,
+// whereas the other objects have the name of its Volume.
+func (c *Client) checkKeys(ctx context.Context, inv *Inventory, e *Evidence) (intact, lost []string, _ error) {
 	var ids []string
+	name := ""
 	if v := inv.Volume(e.Volume.ID); v != nil {
-		ids = slices.Clone(v.RecoveryKeys)
+		ids, name = slices.Clone(v.RecoveryKeys), v.Name
 	}
 	for _, key := range e.Objects {
 		if id, ok := strings.CutPrefix(key, keyObject(e.Volume.ID, "")); ok && !slices.Contains(ids, id) {
@@ -103,15 +107,16 @@ func (c *Client) checkKeys(ctx context.Context, inv *Inventory, e Evidence) (int
 		}
 	}
 	for _, id := range ids {
-		switch _, err := readKey(ctx, c.Bucket, keyObject(e.Volume.ID, id)); {
+		switch k, err := readKey(ctx, c.Bucket, keyObject(e.Volume.ID, id)); {
 		case err == nil:
-			intact = append(intact, id)
+			intact, name = append(intact, id), cmp.Or(name, k.Volume)
 		case isCorrupt(err) || errors.Is(err, bucket.ErrNotFound):
 			lost = append(lost, id)
 		default:
 			return nil, nil, err
 		}
 	}
+	e.Volume.Name = cmp.Or(name, e.Volume.Name)
 	return intact, lost, nil
 }
 
