@@ -45,16 +45,22 @@ func (c *Client) checkGroup(ctx context.Context, g *Group, sources []*catalogue.
 			return err
 		}
 	}
-	if !g.takesContentPins() {
-		return nil
+	for i, m := range g.pinnedByContents() {
+		if err := g.checkContentPins(ctx, m, sources[i]); err != nil {
+			return err
+		}
 	}
-	all, err := sources[0].Catalogue(ctx)
+	return nil
+}
+
+// checkContentPins returns ErrInUse if a content has pinned a member.
+func (g *Group) checkContentPins(ctx context.Context, m Member, source *catalogue.Client) error {
+	all, err := source.Catalogue(ctx)
 	if errors.Is(err, catalogue.ErrNoSnapshot) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	m := g.Members[0]
 	for _, p := range pinsOf(all, m.Number) {
 		if strings.HasPrefix(p.ID, contentPin) {
 			return fmt.Errorf("%w: %s has pinned %s, possibly from another cluster; fix: delete that content or, if it no "+
@@ -82,8 +88,14 @@ func (c *Client) checkMember(ctx context.Context, group string, m Member) error 
 // contentPin, followed by the name of a VolumeSnapshotContent, is the ID of that content's pin.
 const contentPin = "content/"
 
-// takesContentPins reports whether a content can name the group, and retention could delete it.
-func (g *Group) takesContentPins() bool { return len(g.Members) == 1 && !Managed(g.Name) }
+// pinnedByContents returns the members that a content pins if it names the group or one of them. It
+// returns none for a group that retention never deletes.
+func (g *Group) pinnedByContents() []Member {
+	if Managed(g.Name) {
+		return nil
+	}
+	return g.Members
+}
 
 func pinsOf(c *pack.Catalogue, n pack.Number) []pack.Pin {
 	if s := c.Find(n); s != nil {
@@ -103,12 +115,16 @@ func (c *Client) PinForContent(ctx context.Context, group, content string) (adde
 	g := inv.Group(group)
 	if g == nil || g.Deleting {
 		return false, inv.noSnapshot(c.Tenant, group)
-	} else if !g.takesContentPins() {
-		return false, nil
 	}
-	m := g.Members[0]
-	if added, err = c.EnsurePin(ctx, m.ID, m.Number, contentPin+content, "VolumeSnapshotContent "+content); !added {
-		return false, err
+	for _, m := range g.pinnedByContents() {
+		missing, err := c.EnsurePin(ctx, m.ID, m.Number, contentPin+content, "VolumeSnapshotContent "+content)
+		if err != nil {
+			return false, err
+		}
+		added = added || missing
+	}
+	if !added {
+		return false, nil
 	}
 	// This write makes a concurrent Delete start over, and find the pin.
 	return true, c.edit(ctx, func(inv *Inventory) error {
@@ -127,14 +143,19 @@ func (c *Client) UnpinForContent(ctx context.Context, group, content string) err
 		return err
 	}
 	g := inv.Group(group)
-	if g == nil || !g.takesContentPins() {
+	if g == nil {
 		return nil
 	}
-	source, err := c.openMember(ctx, inv, g.Members[0])
-	if err != nil {
-		return err
+	for _, m := range g.pinnedByContents() {
+		source, err := c.openMember(ctx, inv, m)
+		if err == nil {
+			err = source.Unpin(ctx, m.Number, contentPin+content)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return source.Unpin(ctx, g.Members[0].Number, contentPin+content)
+	return nil
 }
 
 // EnsurePin pins a snapshot of a listed volume without an expiry. It reports whether the pin was

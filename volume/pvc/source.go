@@ -21,7 +21,8 @@ const GroupContentPrefix = "groupsnapcontent-"
 // the bucket of a VolumeClass. It stays valid after the namespace or the cluster is gone.
 type SnapshotHandle struct {
 	Namespace, Class, Name string
-	// Member is the ID of one volume of the group. Such a handle never deletes data.
+	// Member is the ID of one volume of the group. Such a handle deletes data only as the last
+	// member of a VolumeGroupSnapshot.
 	Member string
 }
 

@@ -53,7 +53,7 @@ func TestPlantedBugs(t *testing.T) {
 			replace("volume/needs/keys.go", "range o.Status.Volumes", "range o.Status.Volumes[:0]")}},
 		{"retention deletes the snapshot of a content", "every ready VolumeSnapshot can be read", []planted.Edit{
 			unguarded("need.By.IsContent()"),
-			replace("tiering/inventory/guard.go", "len(g.Members) == 1 && !Managed(g.Name)", "false")}},
+			replace("tiering/inventory/guard.go", "if Managed(g.Name) {", "if true {")}},
 		{"a key without a backup is not rewrapped", "can be read", []planted.Edit{
 			replace(controller+"internal/rewrap/rewrap.go", "if exists[name] {", "if exists[name] || need.By.Kind != needs.KindPurged {")}},
 		{"an earlier state becomes the newest snapshot", "never holds an earlier state", []planted.Edit{
