@@ -29,8 +29,8 @@ func wholeNamespace(s v1alpha1.SnapshotSpec) bool {
 	return s.Selector != nil && len(s.Selector.MatchLabels)+len(s.Selector.MatchExpressions)+len(s.Volumes) == 0
 }
 
-// addWaiting adds the volumes of pods that are not running to those of the running pods. class names the
-// bucket of the latter.
+// addWaiting adds the volumes that pods mount without serving them: the pods are not running, or are guests of
+// a same-node claim. class names the bucket of the chosen volumes.
 func (p *pods) addWaiting(ctx context.Context, s v1alpha1.SnapshotSpec, chosen []group.Pod, waiting []*corev1.Pod, class string,
 ) ([]group.Pod, error) {
 	state := p.State()
@@ -46,6 +46,9 @@ func (p *pods) addWaiting(ctx context.Context, s v1alpha1.SnapshotSpec, chosen [
 				"must use the same bucket; fix: give class %s that spec.bucket, or narrow the selector", name, waiting[i].Name, class, own)
 		case d.Verdict != volume.Admit:
 			return nil, transientError{d.Err()}
+		case hasHooks(s) && waiting[i].Status.Phase == corev1.PodRunning:
+			return nil, fmt.Errorf("claim %s of pod %s is served by pod %s, whose hooks would not run; fix: select that pod too, "+
+				"or name the other volumes in spec.volumes", name, waiting[i].Name, o.Status.OwnerPod)
 		case hasHooks(s) && state.InUse(o):
 			return nil, notRunning("pod %s is not running", waiting[i].Name)
 		}

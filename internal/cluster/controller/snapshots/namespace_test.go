@@ -48,6 +48,23 @@ func TestAPendingPodDoesNotFailItsNamespace(t *testing.T) {
 	require.False(t, chosen[1].Volumes[0].Idle, "an init container may write")
 }
 
+func TestAGroupIncludesTheClaimOfAGuest(t *testing.T) {
+	w := newWorld(t)
+	w.addClaims("owner", corev1.PodRunning, "uploads", "private")
+	w.addClaims("web", corev1.PodRunning, "data")
+	owner, web := w.State().Pods[0], w.State().Pods[1]
+	web.Spec.Volumes = append(web.Spec.Volumes, owner.Spec.Volumes[0])
+	web.Spec.Containers[0].VolumeMounts = append(web.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "uploads"})
+	s := v1alpha1.SnapshotSpec{Selector: &metav1.LabelSelector{MatchLabels: web.Labels}}
+	chosen, _, err := w.podsOf("shop").choose(t.Context(), s)
+	require.NoError(t, err)
+	require.Equal(t, map[string]int{"web": 1, "owner": 1}, volumeCounts(chosen))
+
+	s.Hooks.Before = []v1alpha1.Hook{{Command: []string{"sync"}}}
+	_, _, err = w.podsOf("shop").choose(t.Context(), s)
+	require.ErrorContains(t, err, "is served by pod owner")
+}
+
 func TestAScheduleSnapshotsWhatItsGroupLacks(t *testing.T) {
 	w := newWorld(t)
 	w.addClaims("db", corev1.PodRunning, "data", "wal")

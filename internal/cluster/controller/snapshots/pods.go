@@ -179,10 +179,28 @@ func (p *pods) choose(ctx context.Context, s v1alpha1.SnapshotSpec) (chosen []gr
 			}
 		}
 	}
-	if chosen, err = p.addWaiting(ctx, s, chosen, waiting, class); err != nil {
+	if chosen, err = p.addWaiting(ctx, s, chosen, append(waiting, p.selectedGuests(s)...), class); err != nil {
 		return nil, "", err
 	}
 	return chosen, class, p.checkWorkloads(ctx, s)
+}
+
+// selectedGuests returns the running pods that a valid spec selects with all of their volumes, and that use a
+// same-node claim of another pod. The spec need not select that pod.
+func (p *pods) selectedGuests(s v1alpha1.SnapshotSpec) (guests []*corev1.Pod) {
+	selector, _ := metav1.LabelSelectorAsSelector(cmp.Or(s.Selector, &metav1.LabelSelector{}))
+	for _, name := range slices.Sorted(maps.Keys(p.byName)) {
+		pod := p.byName[name]
+		ownedByOther := func(use pvc.Use) bool {
+			o := p.bound[pod.Namespace+"/"+use.Claim]
+			return o != nil && o.Status.OwnerUID != string(pod.UID) && p.hasOwner(o)
+		}
+		if len(s.Volumes) == 0 && pod.Status.Phase == corev1.PodRunning && selector.Matches(labels.Set(pod.Labels)) &&
+			slices.ContainsFunc(pvc.Uses(pod), ownedByOther) {
+			guests = append(guests, pod)
+		}
+	}
+	return guests
 }
 
 // checkWorkloads fails if a selected workload has fewer pods than it wants, so that a snapshot
