@@ -71,18 +71,20 @@ func candidateOf(o *v1alpha1.VolumeObject, pod *corev1.Pod) candidate {
 
 // selectedClasses returns the sorted classes of the volumes that a schedule selects.
 func (c *check) selectedClasses(o *v1alpha1.SnapshotSchedule, candidates []candidate) []string {
-	if o.Spec.Claim != "" {
-		if volume := c.Bound[o.Namespace+"/"+o.Spec.Claim]; volume != nil {
-			return []string{volume.Spec.Class}
+	classes := map[string]bool{}
+	if claims := o.Spec.AllClaims(); len(claims) > 0 {
+		for _, name := range claims {
+			if volume := c.VolumeNamed(o.Namespace, name); volume != nil {
+				classes[volume.Spec.Class] = true
+			}
 		}
-		return nil
+		return slices.Sorted(maps.Keys(classes))
 	}
 	selector, err := metav1.LabelSelectorAsSelector(cmp.Or(o.Spec.Selector, &metav1.LabelSelector{}))
 	if err != nil { // the schedule's status reports it
 		return nil
 	}
 	listed := func(name string) bool { return slices.Contains(o.Spec.Volumes, name) }
-	classes := map[string]bool{}
 	for _, v := range candidates {
 		if selector.Matches(v.labels) && (len(o.Spec.Volumes) == 0 || slices.ContainsFunc(v.names, listed)) {
 			classes[v.class] = true

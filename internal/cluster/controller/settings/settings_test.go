@@ -192,6 +192,7 @@ func TestSettingsThatNeedNoEvent(t *testing.T) {
 		"limits apply at once":        class("files", func(c *spec.Class) { c.Limits.IOPS = 500 }),
 		"only the cluster has limits": func(w *world) { w.MaxLimits = v1alpha1.IOLimits{IOPS: 500, Bandwidth: "9Mi"} },
 		"more replicas than needed":   class("files", func(c *spec.Class) { c.Replicas = 1 }),
+		"a schedule of other claims":  func(w *world) { w.addSchedule(v1alpha1.SnapshotSpec{Claims: []string{"other"}}) },
 		"a suspended schedule":        func(w *world) { w.addSchedule(v1alpha1.SnapshotSpec{Claim: "www"}).Spec.Suspend = true },
 		"a later default class": func(w *world) {
 			delete(w.db.Annotations, "data.remora.dev/class")
