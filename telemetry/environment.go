@@ -95,6 +95,9 @@ func InheritedByPods(getenv func(string) string, explicit []string) ([]string, e
 		if value == "" || slices.ContainsFunc(explicit, func(v string) bool { return strings.HasPrefix(v, name+"=") }) {
 			continue
 		}
+		if strings.HasSuffix(name, "_ENDPOINT") {
+			value = WithoutCredentials(value)
+		}
 		if value, err := inlineFile(name, value); err != nil {
 			errs = append(errs, err)
 		} else {
@@ -102,6 +105,19 @@ func InheritedByPods(getenv func(string) string, explicit []string) ([]string, e
 		}
 	}
 	return env, errors.Join(errs...)
+}
+
+// WithoutCredentials removes the user and the password from an endpoint. It returns "" for an invalid URL,
+// which may contain them anywhere.
+func WithoutCredentials(endpoint string) string {
+	u, err := url.Parse(endpoint)
+	if err != nil {
+		return ""
+	} else if u.User == nil {
+		return endpoint
+	}
+	u.User = nil
+	return u.String()
 }
 
 // inlineFile returns the value of a variable, or the contents of the file that the value names.

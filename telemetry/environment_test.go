@@ -117,9 +117,9 @@ func TestInheritedByPods(t *testing.T) {
 	const pem = "-----BEGIN PRIVATE KEY-----\nAA==\n-----END PRIVATE KEY-----\n"
 	set := map[string]string{"OTEL_LOGS_EXPORTER": "none", "OTEL_TRACES_SAMPLER": "bogus", "OTEL_SERVICE_NAME": "own",
 		otlp + "ENDPOINT": "http://h", otlp + "CERTIFICATE": "/none", otlp + "TRACES_HEADERS": "authorization=secret",
-		otlp + "CLIENT_KEY": pem, otlp + "METRICS_CLIENT_CERTIFICATE": pem}
+		otlp + "CLIENT_KEY": pem, otlp + "METRICS_CLIENT_CERTIFICATE": pem, otlp + "METRICS_ENDPOINT": "https://u:secret@m/v1"}
 	env, err := telemetry.InheritedByPods(func(name string) string { return set[name] }, []string{"OTEL_SERVICE_NAME=s"})
-	require.Equal(t, []string{"OTEL_TRACES_SAMPLER=bogus"}, env)
+	require.Equal(t, []string{otlp + "METRICS_ENDPOINT=https://m/v1", "OTEL_TRACES_SAMPLER=bogus"}, env)
 	require.ErrorContains(t, err, "/none")
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 func TestExampleWorkload(t *testing.T) {
-	out, err := Inject([]File{{"db.yaml", examples.StatefulSet}}, Options{Mode: Dev, Config: Config{Image: "me/remora:1", OTLPEndpoint: "http://otel:4318",
+	out, err := Inject([]File{{"db.yaml", examples.StatefulSet}}, Options{Mode: Dev, Config: Config{Image: "me/remora:1", OTLPEndpoint: "http://user:secret@otel:4318",
 		OTLPVariables: []string{"OTEL_EXPORTER_OTLP_HEADERS=a=b,c=$(POD_NAME)"}}})
 	require.NoError(t, err)
 	require.Len(t, out.Workloads, 1)

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/telemetry"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -110,7 +111,7 @@ func environment(cfg Config) []corev1.EnvVar {
 		env = append(env, corev1.EnvVar{Name: spec.LogLevelVariable, Value: cfg.LogLevel})
 	}
 	if cfg.OTLPEndpoint != "" {
-		env = append(env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_ENDPOINT", Value: cfg.OTLPEndpoint})
+		env = append(env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_ENDPOINT", Value: telemetry.WithoutCredentials(cfg.OTLPEndpoint)})
 	}
 	for _, v := range cfg.OTLPVariables {
 		name, value, _ := strings.Cut(v, "=")
