@@ -34,9 +34,11 @@ func splitPorts(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// usesPeers reports whether the sidecar may connect to keepers.
+// usesPeers reports whether the sidecar may connect to keepers. Even a volume with one replica can get more
+// while its pod runs.
 func usesPeers(s spec.Spec, m Mode) bool {
-	return m == Node && (len(s.Provisioned) > 0 || slices.ContainsFunc(s.Volumes, func(v spec.Volume) bool { return v.Replicas > 1 }))
+	served := func(v spec.Volume) bool { return v.Engine != v1alpha1.EngineLocal }
+	return m == Node && (len(s.Provisioned) > 0 || slices.ContainsFunc(s.Volumes, served))
 }
 
 // bypassServiceMesh excludes the peer port from service mesh proxies, so that the sidecar can reach

@@ -25,8 +25,10 @@ metadata:
     notes.remora.dev/class: small
     notes.remora.dev/trace: ratio:0.01
     cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
+    config.linkerd.io/skip-outbound-ports: "9442"
     karpenter.sh/do-not-disrupt: "true"
-    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["notes"],"added":["remora-disks","notes"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt"]}'
+    remora.dev/status: '{"revision":"1","mode":"node","containers":["remora"],"volumes":["notes"],"added":["remora-disks","notes"],"annotations":["cluster-autoscaler.kubernetes.io/safe-to-evict","karpenter.sh/do-not-disrupt","config.linkerd.io/skip-outbound-ports","traffic.sidecar.istio.io/excludeOutboundPorts"]}'
+    traffic.sidecar.istio.io/excludeOutboundPorts: "9442"
 spec:
   containers:
     - name: sqlite
