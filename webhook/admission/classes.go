@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"sync"
 
@@ -133,18 +132,14 @@ func (c *classes) unknown(ctx context.Context, problems []spec.Problem, good spe
 	return found, nil
 }
 
-// lostBackups finds volumes that fell back to a built-in class because the VolumeClass with that
-// name has invalid bucket or log shipping settings. Such pods would run without any backups. With
-// other errors in the class, the pods still start, as in 0.1.0. The caller must pass the result to
+// fallbacks finds volumes that fell back to a built-in class because the VolumeClass with that name is
+// invalid. Such pods would run without its backups and its durability. The caller must pass the result to
 // explain, which fills in the messages.
-func lostBackups(annotations map[string]string, s spec.Spec, bad map[string][]spec.Problem) (ps []spec.Problem) {
-	ofBucket := func(p spec.Problem) bool {
-		return strings.HasPrefix(p.Key, "spec.bucket") || strings.HasPrefix(p.Key, "spec.ship")
-	}
+func fallbacks(annotations map[string]string, s spec.Spec, bad map[string][]spec.Problem) (ps []spec.Problem) {
 	for _, v := range s.Volumes {
 		key := v.Name + "." + spec.Domain + "/" + spec.AttrClass
 		for _, class := range []string{cmp.Or(annotations[key], spec.DefaultClass), v.Class} {
-			if slices.ContainsFunc(bad[class], ofBucket) {
+			if len(bad[class]) > 0 {
 				ps = append(ps, spec.Problem{Key: key, Value: class, HasValue: true})
 				break
 			}

@@ -42,6 +42,9 @@ func changeClass(t *testing.T, existing client.Object, name, url, movedTo string
 	if req.OldObject.Raw = class("s3://first"); url != "" {
 		req.Operation, req.Object.Raw = admissionv1.Update, class(url)
 	}
+	if url == "new" {
+		req.Operation, req.OldObject.Raw, req.Object.Raw = admissionv1.Create, nil, class("none")
+	}
 	r, _ := updates{classes: &classes{cached: api, live: api}, mode: webhook.Node}.validate(t.Context(), req)
 	if r.Allowed {
 		return ""
@@ -106,4 +109,11 @@ func TestAClassIsDeletedIfTheBuiltInOneServesItsVolumes(t *testing.T) {
 	require.Contains(t, changeClass(t, o, o.Spec.Class, "", ""), "cannot be deleted", "the built-in class encrypts")
 	o.Status.KeyID = "key"
 	require.Empty(t, changeClass(t, o, o.Spec.Class, "", ""))
+}
+
+func TestANewClassMustOpenTheVolumesOfTheBuiltInOne(t *testing.T) {
+	o := volumetest.Ready("db-0", "n1")
+	o.Status.KeyID = "key"
+	require.Contains(t, changeClass(t, o, o.Spec.Class, "new", ""), "spec.sealing")
+	require.Empty(t, changeClass(t, o, "other", "new", ""))
 }

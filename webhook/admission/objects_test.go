@@ -44,14 +44,14 @@ func admitObject(t *testing.T, kind, fields string) admission.Response {
 	return r
 }
 
-func TestNoBuiltInClassForOneWithABucket(t *testing.T) {
+func TestNoBuiltInClassForAnInvalidOne(t *testing.T) {
 	s := spec.Spec{Volumes: []spec.Volume{{Name: "data", Class: "replicated"}}}
 	named := map[string]string{"data.remora.dev/class": "replicated"}
 	bad := func(class, key string) map[string][]spec.Problem {
 		return map[string][]spec.Problem{class: {{Key: key}}}
 	}
-	require.Len(t, lostBackups(named, s, bad("replicated", "spec.bucket.url")), 1)
-	require.Len(t, lostBackups(nil, s, bad("default", "spec.ship")), 1)
-	require.Empty(t, lostBackups(named, s, bad("default", "spec.ship")))
-	require.Empty(t, lostBackups(named, s, bad("replicated", "spec.minSize")))
+	require.Len(t, fallbacks(named, s, bad("replicated", "spec.bucket.url")), 1)
+	require.Len(t, fallbacks(nil, s, bad("default", "spec.ship")), 1)
+	require.Empty(t, fallbacks(named, s, bad("default", "spec.ship")))
+	require.Len(t, fallbacks(named, s, bad("replicated", "spec.minSize")), 1)
 }

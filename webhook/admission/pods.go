@@ -175,7 +175,7 @@ func (h *pods) verify(ctx context.Context, req admission.Request, pod *corev1.Po
 	} else if found {
 		s, problems = spec.Parse(pod.Annotations, webhook.ClassesIn(h.mode, known), unnamed)
 	}
-	if problems = append(problems, lostBackups(pod.Annotations, s, bad)...); len(problems) > 0 {
+	if problems = append(problems, fallbacks(pod.Annotations, s, bad)...); len(problems) > 0 {
 		return refuse(explain(problems, bad)), refused
 	}
 	s = s.WithProvisioned(provisioned, known)

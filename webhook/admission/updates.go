@@ -55,7 +55,7 @@ func (r *updateCheck) warn(format string, args ...any) {
 
 func (h updates) validate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
 	response, result := validateObject(ctx, req)
-	if !response.Allowed || req.Operation != admissionv1.Update && req.Operation != admissionv1.Delete {
+	if !response.Allowed || req.Operation == admissionv1.Create && req.Kind.Kind != v1alpha1.KindVolumeClass {
 		return response, result
 	}
 	var r updateCheck
@@ -64,6 +64,8 @@ func (h updates) validate(ctx context.Context, req admission.Request) (admission
 	case v1alpha1.KindVolumeClass:
 		if req.Operation == admissionv1.Delete {
 			err = h.keepClass(ctx, req, &r)
+		} else if req.Operation == admissionv1.Create {
+			err = h.class(ctx, req, &r)
 		} else if err = h.keepBucket(ctx, req, &r); err == nil {
 			err = h.class(ctx, req, &r)
 		}
@@ -97,6 +99,13 @@ func mismatch(class spec.Class, o *v1alpha1.VolumeObject) string {
 
 func (h updates) class(ctx context.Context, req admission.Request, r *updateCheck) error {
 	old, broken := webhook.ParseClass(req.OldObject.Raw)
+	if req.Operation == admissionv1.Create { // the class may replace a built-in one, which has Volumes
+		var exists bool
+		if old, exists = spec.BuiltIn()[req.Name]; !exists {
+			return nil
+		}
+		broken = nil
+	}
 	now, _ := webhook.ParseClass(req.Object.Raw)
 	volumes, err := listVolumes(ctx, h.classes.cached, "")
 	volumes = slices.DeleteFunc(volumes, func(o v1alpha1.VolumeObject) bool {
@@ -179,8 +188,8 @@ func (h updates) volume(ctx context.Context, req admission.Request, r *updateChe
 		r.refuse("spec.class", now.Spec.Class, "differs in "+field+", which is fixed when a volume is created",
 			"a class with the "+field+" of "+old.Spec.Class, "create a volume of the new class, and copy the files")
 	default:
-		r.warn("spec.class: changes snapshots, reclaim, keepFor, nodeSelector, diskTags, limits and failover only; fix: for the other settings, " +
-			"change the workload's class annotation and this Volume's spec.replicas")
+		r.warn("spec.class: changes snapshots, reclaim, keepFor, nodeSelector, diskTags, limits and failover at once; fix: for " +
+			"the other settings, change this Volume's spec.replicas and any class annotation, and restart the workload")
 	}
 	if now.Spec.Size > old.Spec.Size {
 		if !found {
