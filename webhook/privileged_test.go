@@ -78,4 +78,10 @@ func TestVerifyPrivileged(t *testing.T) {
 	problems = VerifyUpdate(made, upgraded, Config{AllowedImages: []string{"remora:2"}})
 	require.Len(t, problems, 1)
 	require.Contains(t, problems[0].String(), "would break the mounts of a running pod")
+
+	debugged := *made.DeepCopy()
+	debugged.Spec.EphemeralContainers = []corev1.EphemeralContainer{{Name: "debug", VolumeMounts: []corev1.VolumeMount{{Name: "data"}}}}
+	problems = VerifyUpdate(made, debugged, Config{})
+	require.Len(t, problems, 1)
+	require.Contains(t, problems[0].String(), "would be a directory of the node")
 }

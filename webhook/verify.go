@@ -255,6 +255,10 @@ func VerifyUpdate(old, now corev1.PodTemplateSpec, cfg Config) []spec.Problem {
 			if spec.Reserved(m.Name) {
 				c.bad("spec.ephemeralContainers["+e.Name+"].volumeMounts", m.Name, "is a volume reserved for the sidecar",
 					"the pod's own volumes", "remove the mount")
+			} else if st := readStatus(now.Annotations); st.Mode == Privileged && slices.Contains(st.Volumes, m.Name) {
+				c.bad("spec.ephemeralContainers["+e.Name+"].volumeMounts", m.Name,
+					"would be a directory of the node, because in privileged mode a volume needs a subPath",
+					"volumes that are not Remora's", "remove the mount, and use kubectl exec")
 			}
 		}
 	}

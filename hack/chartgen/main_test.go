@@ -260,6 +260,7 @@ func TestBadValues(t *testing.T) {
 	}{
 		{map[string]any{"mode": "privileged", "kubeletDir": "/var/lib/k0s/kubelet"}, `kubeletDir "/var/lib/k0s/kubelet" only applies to the node plugin`},
 		{map[string]any{"mode": "privileged", "evictionHard": "nodefs.available<5%"}, "evictionHard"},
+		{map[string]any{"mode": "privileged", "blockVolumes": false}, "blockVolumes"},
 		{map[string]any{"certificate": "secret"}, `certificate "secret" requires caBundle`},
 		{map[string]any{"caBundle": "QUJD"}, `certificate is "self-signed", which provides its own CA`},
 		{map[string]any{"webhookPort": 8080}, "webhookPort and webhookMetricsPort are both 8080"},

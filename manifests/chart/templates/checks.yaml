@@ -66,6 +66,9 @@ name ends in a hash of its disk's path. */}}
   {{- if or .Values.disks .Values.overcommit (.Values.keyService).address $limited }}
     {{- fail "disks, overcommit, tenants and keyService need the node plugin, which is not installed in mode \"privileged\"; fix: unset them, or set mode to \"node\"" }}
   {{- end }}
+  {{- if eq (toJson .Values.blockVolumes) "false" }}
+    {{- fail "blockVolumes: false needs the node plugin, which is not installed in mode \"privileged\"; fix: unset it, or set mode to \"node\"" }}
+  {{- end }}
   {{- if ne .Values.kubeletDir "/var/lib/kubelet" }}
     {{- fail (printf "kubeletDir %q only applies to the node plugin, which is not installed in mode \"privileged\"; fix: unset kubeletDir, or set mode to \"node\"" .Values.kubeletDir) }}
   {{- end }}
