@@ -59,7 +59,9 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 
 // bind creates a claim, and reserves a PersistentVolume of the Volume for it. pv is empty if there is none yet.
 func (c *Cluster) bind(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) error {
-	claim.Spec.VolumeName = cmp.Or(pv.Name, "remora-"+o.ID())
+	if claim.Spec.VolumeName = cmp.Or(pv.Name, "remora-"+o.ID()); pv.Name != "" {
+		claim.Spec.AccessModes = pv.Spec.AccessModes // the Volume does not record ReadWriteOncePod, for example
+	}
 	err := c.createClaim(ctx, claim)
 	if err != nil {
 		return err
