@@ -40,7 +40,7 @@ func (c *content) corruptSeals(id record.BlobID, b *blob) (corrupt meta.Bitmap) 
 		}
 		if _, err := c.store.Seals(id, lastBlock(&page), 1); err != nil { // verifies the whole page
 			corrupt = corrupt.Or(page)
-			c.find(filepath.Join(c.replicaCheck.path, store.SealFileName), "seals",
+			c.findWith(adviceReplica, filepath.Join(c.replicaCheck.path, store.SealFileName), "seals",
 				fmt.Sprintf("slot %d: %s blocks %s", b.slot, blobName(id), ranges(&page)), "%s", c.explain(id, err))
 		}
 	}
