@@ -17,7 +17,7 @@ import (
 )
 
 // Finding is a setting of a replaced claim that the Remora volume would not honor. The table in
-// docs/use/migrating.md lists every field.
+// docs/reference/replaced-claims.md lists every field.
 type Finding struct {
 	spec.Problem
 	// Volume is the name of the pod volume.
@@ -196,7 +196,7 @@ func (c *claimCheck) document(node *yaml.Node) {
 		}
 		if err != nil {
 			c.refuse(part.name, "", "cannot be read: "+strings.TrimPrefix(err.Error(), "json: "),
-				"the fields listed in docs/use/migrating.md", "correct or remove the field")
+				"the fields listed in docs/reference/replaced-claims.md", "correct or remove the field")
 			return
 		}
 	}
@@ -229,14 +229,14 @@ const boundByController = "pv.kubernetes.io/bound-by-controller"
 
 // content reports the fields that ask for existing data.
 func (c *claimCheck) content(claim *corev1.PersistentVolumeClaim) {
-	const remove = "remove the field to start empty (docs/use/migrating.md shows how to copy data)"
+	const remove = "remove the field to start empty (docs/reference/replaced-claims.md shows how to copy data)"
 	s := &claim.Spec
 	if s.VolumeName != "" && claim.Annotations[boundByController] == "" {
 		c.refuse("spec.volumeName", s.VolumeName, "names a PersistentVolume, but the Remora volume would start empty", "", remove)
 	} else if s.VolumeName != "" {
 		c.report(true, c.path+".spec.volumeName", s.VolumeName,
 			"is not used: the Remora volume shares no files with it, or with pods that mount the claim directly", "",
-			"if it holds data, copy the data as docs/use/migrating.md describes")
+			"if it holds data, copy the data as docs/reference/replaced-claims.md describes")
 	}
 	if s.Selector != nil && len(s.Selector.MatchLabels)+len(s.Selector.MatchExpressions) > 0 {
 		c.refuse("spec.selector", "", "selects a PersistentVolume, but the Remora volume would start empty", "", remove)
