@@ -66,7 +66,7 @@
       text: 'The claim or volume ID in another cluster that a new claim follows as a [standby](../backup/standby.md).'
     revert:
       kind: annotation
-      text: 'Requests a [revert](../backup/restore-and-clone.md#revert-in-place). Also on Volumes.'
+      text: 'Requests a [revert](../backup/restore-and-clone.md#revert-in-place). Also on Volumes without a claim.'
     revert-with:
       kind: annotation
       text: 'Further claims or Volumes that are reverted together with this one.'
@@ -83,13 +83,13 @@
       text: '`FROM TO` or `FROM TO:DISK` [moves a replica](../operate/placement.md#move-a-replica).'
     standby:
       kind: annotation
-      text: 'Requests a promotion or a demotion of a [standby](../backup/standby.md).'
+      text: 'Requests an action of `kubectl remora standby`, such as the promotion of a [standby](../backup/standby.md).'
     accept-loss:
       kind: annotation
       text: 'Continues from one replica after a [lost quorum](../operate/operations.md#recover-from-a-lost-quorum), which loses data. Set it with `kubectl remora accept-loss`.'
     delete-replica:
       kind: label
-      text: 'The ID of the replica that the node must [delete](../operate/disks.md#delete-a-single-replica-volume).'
+      text: 'The ID of the volume''s only replica, which the node must [delete](../operate/disks.md#delete-a-single-replica-volume).'
     key-holder:
       kind: annotation
       text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of a volume with one replica. The controller sets it.'
@@ -119,11 +119,11 @@
       kind: label of a StatefulSet
       text: 'Its replaced claim templates have passed the checks of the webhook.'
     volume:
-      kind: label of a Volume, annotation of a claim
-      text: 'The name of the annotated volume in its pod. On a new claim, `kubectl remora claim` names the Volume to bind.'
+      kind: label of a Volume, annotation of a claim or a key Secret
+      text: 'The name of the annotated volume in its pod. On a new claim, `kubectl remora claim` names the Volume to bind. On a Secret, the key''s Volume.'
     slot:
       kind: label of a Volume
-      text: 'The pod, or the position in a workload, whose volumes share a disk directory.'
+      text: 'The pod, or the position in a workload, that an annotated volume belongs to.'
     claim-uid:
       kind: label of a Volume
       text: 'The UID of its claim.'
@@ -147,7 +147,7 @@
       text: 'A copy of `status.reverts`, which an older release would drop.'
     data:
       kind: finalizer of a Volume
-      text: 'Keeps a deleted Volume until its pod is gone and the deletion can be undone.'
+      text: 'Keeps a deleted Volume until its pod is gone and its tombstone is written.'
     imported-as:
       kind: annotation of a PersistentVolume
       text: 'The Volume that has imported its data into another namespace.'
@@ -167,8 +167,8 @@
       kind: label of a guard pod
       text: 'The pod makes an autoscaler add a node for replicas.'
     namespace:
-      kind: label of a key Secret
-      text: 'The namespace of the key''s volume.'
+      kind: label of a key Secret or a tombstone
+      text: 'The namespace of the volume.'
     volume-key:
       kind: type of a Secret
       text: 'The Secret holds a volume''s key.'

@@ -4,13 +4,13 @@
 
 - title: Pod events
   reasons:
-    BudgetExceeded, BudgetInvalid: The volume does not fit the namespace's [budget](../operate/tenants.md#budgets), or that annotation is invalid.
+    BudgetExceeded, BudgetInvalid: The volume does not fit the namespace's [budget](../operate/tenants.md#budgets), or a budget annotation is invalid.
     ColdReadFailed: See [cold data](../operate/troubleshooting.md#cold-data-is-unreadable).
     DeviceHeld: The node has [activated the content](../use/raw-devices.md#prepare-the-nodes) of a raw device.
     DeviceLost: A raw device has [failed for good](../use/raw-devices.md#a-lost-device).
     DiskDamaged, DiskFailed: See [A block-backed volume fails](../operate/troubleshooting.md#a-block-backed-volume-fails).
-    DiskMissing: The node's data disk is unmounted or was replaced. Mount it.
-    DiskNearlyFull: Writes get `ENOSPC`. Free space on the node.
+    DiskMissing: The replica's disk is unmounted, unlisted, failed or replaced. Run `kubectl remora doctor`.
+    DiskNearlyFull: Replicas on the named disk get `ENOSPC`. Free space there.
     DiskNoDirtyLimit: Dirty pages of a [block-backed volume](../use/block.md#memory) cannot be limited on this node.
     DiskNotGrown: Online growth failed. Restart the pod.
     DiskUnfit: The data directory is not on a persistent [local disk](../start/install.md#disk).
@@ -18,11 +18,11 @@
     KernelTooOld: Upgrade the [kernel](../start/install.md#kernel).
     KeyUnavailable: The [key service](../operate/security.md#during-an-outage) is down, sealed or misconfigured, or the controller has yet to deliver the key.
     KubeletApart: Remora and the kubelet see different directories. The message says which to share.
-    NoSuitableDisk: No [disk](../operate/disks.md) of the node has the class's tags and enough uncommitted space.
+    NoSuitableDisk: No [disk](../operate/disks.md) of the node has the class's tags and enough uncommitted space, so the pod waits, or its volume does not grow.
     NotGranted: The node waits for [a grant](../operate/security.md#grants). Check that a pod of the controller is ready.
     WaitingForVolume: The controller's explanation of why the pod does not start or stop, with a fix.
     NotInjected: The sidecar is missing or modified, usually because the pod is older than its namespace's label. Save what the pod has written, and recreate it.
-    NotOptedIn: Label the namespace `remora.dev/injection=enabled`.
+    NotOptedIn: Label the namespace `remora.dev/injection=enabled`. Then treat a running pod as for `NotInjected`.
     PeersUnreachable: Allow egress to port 9442 in `remora-system`.
     PodFailedOver: The node was lost or [cut off](../operate/replication.md#when-a-pod-is-moved), so the pod was force-deleted.
     PodMoved: The pod was deleted to reschedule it, usually because its local replica failed.
@@ -54,13 +54,13 @@
 
 - title: Claim events
   reasons:
-    AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](../use/persistent-volume-claims.md#volume-populators). If nothing happens, install it.
+    AwaitingPopulator: The claim's `dataSourceRef` needs a [volume populator](../use/persistent-volume-claims.md#volume-populators). If nothing happens, install it. Claims also await Velero's data mover.
     ProvisioningFailed: The claim or its StorageClass has an [unsupported setting](../use/persistent-volume-claims.md#settings), or its [dataSource](../backup/restore-and-clone.md#restore-or-clone) is unusable. Follow the message.
     StandbyPlaced, StandbyRefused, VolumeIsStandby, VolumePromoted, VolumeSuperseded: The role of a [standby](../backup/standby.md) or of its active site. Pods and Volumes get some of these events too.
     FormerSitesForgotten: The pins of former sites were [released](../backup/standby.md#failback).
-    RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](../backup/restore-and-clone.md#revert-in-place). Pods, and Volumes without a claim, get these events too.
+    RevertFailed, RevertSkipped, VolumeReverted, VolumeReverting: The progress of a [revert](../backup/restore-and-clone.md#revert-in-place). Volumes without a claim get these events too, and pods get `VolumeReverting`.
     VolumeImporting: The claim [imports](../backup/velero.md#the-data-mover) a volume of another namespace, and its pods wait.
-    PinFailed, PinRestored: The pin on the claim's source cannot be confirmed, or was lost and is back. Follow the message, which may ask for a [repair](../backup/verify-and-repair.md#repair-a-bucket).
+    PinFailed, PinRestored: The pin on a claim's source or on a VolumeSnapshot cannot be confirmed or released, or was lost and is back. Follow the message, which may ask for a [repair](../backup/verify-and-repair.md#repair-a-bucket).
     VolumeResizeFailed: The request exceeds `maxSize` of the VolumeClass, the overcommit ratio or a limit for tenants. Lower it, or raise the limit that the event names.
     VolumeModifyFailed: The [VolumeAttributesClass](../operate/tenants.md#io-limits) is missing or invalid.
     Provisioning, ProvisioningSucceeded, Resizing, VolumeModifySuccessful, VolumeResizeSuccessful: Informational.
@@ -78,7 +78,7 @@
     Degraded: A replica is not in sync. Run `kubectl remora doctor`.
     SharedMapsDisabled: Two pods of a shared volume have one file open for reading and writing, so only the first can [map](../use/shared-volumes.md#memory-maps) it. Nothing else is affected.
     SharingConflict: A call on a shared volume has [failed](../use/shared-volumes.md#conflicts), because it could have lost another pod's data. The message names both pods and the fix.
-    DeletedVolumeKept: A deleted volume with this name can still be [undeleted](../operate/operations.md#delete-and-undelete-a-volume).
+    DeletedVolumeKept: A deleted volume with this name or claim name can still be [undeleted](../operate/operations.md#delete-and-undelete-a-volume).
     DeletionWaits: Deletion waits for the volume's pod.
     DiskFull: Free space on the named node, or add a node.
     DiskShareExceeded: The namespace has filled its [share](../operate/tenants.md#disk-share) of a disk.
@@ -87,19 +87,19 @@
     MoveAborted, MoveRefused: A replica [stays where it is](../operate/placement.md#move-a-replica). The message gives the cause.
     DiskNotTagged, DiskOvercommitted, NodeNotSelected, NodesCordoned, ZoneShared, ZoneUnknown: A replica breaks a [rule of placement](../operate/placement.md#the-rules).
     Blocked: Writes make no progress although a quorum is in sync. See [gray failures](../operate/replication.md#gray-failures).
-    NoMajority: Quorum is lost, so writes block. See [Operations](../operate/operations.md#recover-from-a-lost-quorum).
+    NoMajority: Quorum is lost, so writes block, or unresponsive node plugins cannot confirm it. See [Operations](../operate/operations.md#recover-from-a-lost-quorum).
     NodeSilent: The pod's node is not responding. Webhook pods on that node are deleted with this reason.
     PackRepairFailed, PacksLost, PacksRepaired: The [bucket scrub](../backup/verify-and-repair.md#when-a-pack-is-lost) has found missing or corrupt packs.
     ReplicaDeleted, ReplicaNotDeleted: The result of deleting a replica's data.
     ReplicaFailed: A replica stopped or could not be created. Inspect the node's disk.
     Stuck: A replica's catch-up made no progress for 30 s. Check its disk and network.
-    TooFewNodes: Add nodes to get all replicas. If the nodes lack [unpromised space](../operate/disks.md#overcommit), the pod waits.
+    TooFewNodes: Add nodes to get all replicas. The pod waits if the nodes lack [unpromised space](../operate/disks.md#overcommit), or if a new volume with a witness lacks three nodes.
     VolumeAdopted, KeyRecovered: A node recreated a missing Volume object, or the Secret with its key.
-    ProposalRefused: A node created a Volume that no pod there asks for, and the controller deleted it. No data is affected.
+    ProposalRefused: The controller deleted a Volume that a node was not entitled to create or recreate. No data is affected.
     VolumeAssigned: The Volume now belongs to another claim.
     VolumeDeleted: The Volume or its only replica was deleted. The message says whether data is kept.
     VolumeFillingUp, VolumeAlmostFull: See [Operations](../operate/operations.md#a-volume-is-filling-up).
-    WorkloadGone, VolumeReclaimed: The reclaim policy `Delete` will delete, or is deleting, the volume.
+    WorkloadGone, VolumeReclaimed: The reclaim policy `Delete` will delete, or is deleting, the volume. An import also reclaims its source.
     BucketNotChecked, Invalid: A class or a schedule is [not ready](operations.md#wait-for-an-object).
     EnoughSpace, Heard, InSync, Majority, Placed, ReadOnly, Room, Scheduled, Suspended, Valid: Healthy conditions.
 
@@ -109,8 +109,8 @@
     BucketProtected, BucketProtectionUnknown, BucketUnprotected: "VolumeClass: whether the bucket is [protected](../backup/bucket-recovery.md#check-the-protection) against the cluster's credentials."
     BucketUnusable, BucketUsable: "VolumeClass: the [bucket](../operate/troubleshooting.md#the-bucket-reports-errors) failed or recovered."
     DeletionPending: "Snapshot, in `status.reason`: deleting the data failed, and is retried."
-    Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload."
-    DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it."
+    Warning: "Snapshot, in `status.reason`: `status.message` is a warning, such as a failed hook, that still applies after the upload. While an upload waits, the reason is `UploadDelayed` or `BucketFull`."
+    DeletionRefused: "Snapshot: the snapshot's data is still needed. The message names the object that needs it. Claim: only the active site can delete its temporary snapshot."
     NodeRequested: "Guard pod: it asks an [autoscaler](../operate/placement.md#karpenter-and-cluster-autoscaler) for a node."
     DrainWaits: "Guard pod: run `kubectl remora drain-check NODE`."
     ControllerIsolated: "Controller: it cannot reach most node plugins. Check its node's network, and TCP port 9444."
@@ -124,7 +124,7 @@
     RemovalWaits: "Guard pod: an [autoscaler](../operate/placement.md#karpenter-and-cluster-autoscaler) is removing the node, whose replicas must move first."
     ScheduleSlowed: "SnapshotSchedule: the schedule is [too frequent](../operate/tenants.md#schedules-and-events)."
     PruneFailed, ScheduleFailed: "SnapshotSchedule: pruning or a snapshot failed, or the schedule is invalid."
-    SnapshotFailed, SnapshotWarning: "Snapshot: read `status.message`."
+    SnapshotFailed, SnapshotWarning: "Snapshot, VolumeSnapshot, VolumeGroupSnapshot: the message gives the cause."
     SnapshotDeleted, SnapshotStored: "Snapshot, SnapshotSchedule: informational."
     Unreadable: "ConfigMap: a deleted volume's record is invalid, so its data is kept."
-    DiskBusy: A block-backed volume was flushed, but is still mounted.
+    DiskBusy: "Not an event: the node's response to a sidecar whose block-backed volume was flushed, but is still mounted."
