@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,17 +20,13 @@ import (
 
 // pushMetrics periodically exports the metrics of a Prometheus registry to cfg.Metrics. The SDK
 // reads the interval, headers and compression from the environment.
-func pushMetrics(cfg Config, from prometheus.Gatherer) (stop func(context.Context) error, _ error) {
-	exporter, err := newMetricExporter(*cfg.Metrics)
-	if err != nil {
-		return nil, err
-	}
-	logged := &loggedExporter{Exporter: exporter, log: cfg.Logger.With("endpoint", endpointForLog(cfg.Metrics.Endpoint))}
-	reader := sdkmetric.NewPeriodicReader(logged, sdkmetric.WithProducer(bridge.NewMetricProducer(bridge.WithGatherer(from))))
-	return sdkmetric.NewMeterProvider(sdkmetric.WithResource(newResource(cfg)), sdkmetric.WithReader(reader)).Shutdown, nil
+func pushMetrics(cfg Config, from prometheus.Gatherer) (stop func(context.Context) error) {
+	exporter := &metricExporter{cfg: *cfg.Metrics, log: cfg.Logger.With("endpoint", endpointForLog(cfg.Metrics.Endpoint))}
+	reader := sdkmetric.NewPeriodicReader(exporter, sdkmetric.WithProducer(bridge.NewMetricProducer(bridge.WithGatherer(from))))
+	return sdkmetric.NewMeterProvider(sdkmetric.WithResource(newResource(cfg)), sdkmetric.WithReader(reader)).Shutdown
 }
 
-func newMetricExporter(cfg Config) (sdkmetric.Exporter, error) {
+func newMetricClient(cfg Config) (sdkmetric.Exporter, error) {
 	t, err := cfg.target()
 	var secure *tls.Config
 	if err == nil && t.secure() {
@@ -73,17 +68,53 @@ func (t fixedURL) RoundTrip(request *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(request)
 }
 
-// loggedExporter logs the start and the end of an outage, instead of every failure.
-type loggedExporter struct {
-	sdkmetric.Exporter
+// metricExporter creates a new client after each failure, which reloads the certificates. It logs the start
+// and the end of an outage, instead of every failure. The periodic reader does not call it concurrently.
+type metricExporter struct {
+	cfg     Config
 	log     *slog.Logger
-	failing atomic.Bool
+	client  sdkmetric.Exporter // nil until the next export
+	failing bool
 }
 
-func (e *loggedExporter) Export(ctx context.Context, metrics *metricdata.ResourceMetrics) error {
+func (*metricExporter) Temporality(k sdkmetric.InstrumentKind) metricdata.Temporality {
+	return sdkmetric.DefaultTemporalitySelector(k)
+}
+
+func (*metricExporter) Aggregation(k sdkmetric.InstrumentKind) sdkmetric.Aggregation {
+	return sdkmetric.DefaultAggregationSelector(k)
+}
+
+func (*metricExporter) ForceFlush(context.Context) error { return nil }
+
+func (e *metricExporter) Shutdown(ctx context.Context) error {
+	client := e.client
+	if e.client = nil; client == nil {
+		return nil
+	}
+	return client.Shutdown(ctx)
+}
+
+func (e *metricExporter) send(ctx context.Context, metrics *metricdata.ResourceMetrics) error {
+	if e.client == nil {
+		client, err := newMetricClient(e.cfg)
+		if err != nil {
+			return err
+		}
+		e.client = client
+	}
+	err := e.client.Export(ctx, metrics)
+	if err != nil {
+		_ = e.Shutdown(ctx) // the error of the export is the cause
+	}
+	return err
+}
+
+func (e *metricExporter) Export(ctx context.Context, metrics *metricdata.ResourceMetrics) error {
 	decodeExemplars(metrics)
-	switch err := e.Exporter.Export(ctx, metrics); {
-	case e.failing.Swap(err != nil) == (err != nil):
+	err, wasFailing := e.send(ctx, metrics), e.failing
+	switch e.failing = err != nil; {
+	case e.failing == wasFailing:
 	case err != nil:
 		e.log.Warn("metric export failed, retrying", "fix", "check that the OTLP receiver has a metrics pipeline, and "+
 			"that the port matches the protocol (usually http://HOST:4318 or grpc://HOST:4317)", "err", err)

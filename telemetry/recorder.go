@@ -95,9 +95,7 @@ func New(cfg Config) (*Recorder, error) {
 		}
 	}
 	if cfg.Metrics != nil {
-		if r.stopPush, err = pushMetrics(cfg, r.registry); err != nil {
-			cfg.Logger.Warn("cannot set up the metric exporter; metrics can still be scraped", "err", err)
-		}
+		r.stopPush = pushMetrics(cfg, r.registry)
 	}
 	return r, nil
 }
