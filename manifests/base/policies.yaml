@@ -82,8 +82,8 @@ spec:
     message: "the label remora.dev/injection has an unknown value, so injection is not enabled; fix: kubectl label namespace NAME --overwrite remora.dev/injection=enabled"
   - expression: "!('remora.dev/privileged' in object.metadata.labels) || object.metadata.labels['remora.dev/privileged'] == 'allowed'"
     message: "the label remora.dev/privileged has an unknown value, so privileged sidecars are not allowed; fix: kubectl label namespace NAME --overwrite remora.dev/privileged=allowed"
-  - expression: "object.metadata.labels.all(k, !k.startsWith('remora.dev/') || k in ['remora.dev/injection', 'remora.dev/privileged', 'remora.dev/revision'])"
-    message: "unknown remora.dev label on a namespace; allowed: remora.dev/injection=enabled, remora.dev/privileged=allowed, remora.dev/revision"
+  - expression: "object.metadata.labels.all(k, !k.startsWith('remora.dev/') || k in ['remora.dev/injection', 'remora.dev/privileged', 'remora.dev/metrics', 'remora.dev/revision', 'remora.dev/selftest'])"
+    message: "unknown remora.dev label on a namespace; allowed: remora.dev/injection=enabled, remora.dev/privileged=allowed, remora.dev/metrics=allowed, remora.dev/revision"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
