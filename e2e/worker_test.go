@@ -61,6 +61,7 @@ func workers() supervisor.Workers {
 		"sgid":             trySetGroupID,
 		"share":            sharedload.Main,
 		"share-behind":     writeWithoutQuorum,
+		"share-durable":    writeDurably,
 		"share-late-error": failBehind,
 		"share-follow":     followFile,
 		"share-files":      obeyFileCommands,

@@ -28,6 +28,52 @@ func TestWriteBehindWithoutResend(t *testing.T) {
 	sharedWriteBehind(startShared(t, "--sidecar-arg=--no-resend"))
 }
 
+func TestDurableWritesAreNotWrittenBehind(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	needRoot(t)
+	i := start(t, filepath.Join(tempDir(t), "dev"), sharedClaim("{replicas: 3, durability: write}"))
+	i.inSync("db-0")
+	args := []string{filepath.Join(i.mount("db-0"), "stream")}
+	for _, p := range []podStatus{i.pod("db-1"), i.pod("db-2")} {
+		defer i.signal(p, syscall.SIGCONT)
+		args = append(args, strconv.Itoa(*p.PID))
+	}
+	i.worker("", "share-durable", args...).run(3 * time.Minute)
+}
+
+// writeDurably is a worker with the arguments FILE, and the PIDs of the other two sidecars. It fails if a
+// write of a stream returns while those are frozen.
+func writeDurably(args []string) error {
+	f, err := os.Create(args[0])
+	if err != nil {
+		return err
+	}
+	chunk := streamData(streamChunk)
+	if _, err := f.Write(chunk); err != nil {
+		return err
+	}
+	signalAll(syscall.SIGSTOP, args[1:]...)
+	defer signalAll(syscall.SIGCONT, args[1:]...)
+	time.Sleep(100 * time.Millisecond) // a process stops some time after the signal is sent
+	written := make(chan error, 1)
+	go func() { _, err := f.Write(chunk); written <- err }()
+	select {
+	case err := <-written:
+		return errors.Join(err, errors.New("the write has returned without a quorum"))
+	case <-time.After(500 * time.Millisecond):
+		signalAll(syscall.SIGCONT, args[1:]...)
+		return errors.Join(<-written, f.Close())
+	}
+}
+
+func signalAll(s syscall.Signal, pids ...string) {
+	for _, text := range pids {
+		pid, _ := strconv.Atoi(text)
+		_ = syscall.Kill(pid, s)
+	}
+}
+
 // sharedWriteBehind checks that a write that returns before its commit survives its sidecar, is flushed by an
 // unlock, and reports its failure.
 func sharedWriteBehind(i *instance) {
@@ -54,12 +100,6 @@ func streamData(size int) []byte {
 // writeWithoutQuorum is a worker with the arguments FILE, the same file on another mount, and the PIDs of
 // the three sidecars. It writes while the other two are frozen, and kills its own before they continue.
 func writeWithoutQuorum(args []string) error {
-	signal := func(s syscall.Signal, pids ...string) {
-		for _, text := range pids {
-			pid, _ := strconv.Atoi(text)
-			_ = syscall.Kill(pid, s)
-		}
-	}
 	f, err := os.Create(args[0])
 	if err != nil {
 		return err
@@ -69,16 +109,16 @@ func writeWithoutQuorum(args []string) error {
 		if _, err := f.Write(chunk[:streamChunk]); err != nil {
 			return err
 		}
-		signal(syscall.SIGSTOP, args[3:]...)
+		signalAll(syscall.SIGSTOP, args[3:]...)
 		written := make(chan error, 1)
 		go func() { _, err := f.Write(chunk[streamChunk:]); written <- err }()
 		select {
 		case err = <-written:
 			behind = true
-			signal(syscall.SIGKILL, args[2])
-			signal(syscall.SIGCONT, args[3:]...)
+			signalAll(syscall.SIGKILL, args[2])
+			signalAll(syscall.SIGCONT, args[3:]...)
 		case <-time.After(time.Second):
-			signal(syscall.SIGCONT, args[3:]...)
+			signalAll(syscall.SIGCONT, args[3:]...)
 			err = <-written
 		}
 		if err != nil {
