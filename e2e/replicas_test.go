@@ -160,6 +160,29 @@ func TestTwoOfThreeDisksLost(t *testing.T) {
 	require.Contains(t, again.out.String(), "no loss to accept")
 }
 
+func TestNodeFailureThatKeepsTheOnlyReplicaIsRefused(t *testing.T) {
+	t.Parallel()
+	i := startOne(t)
+	refused := i.dev("fail-node", i.pod("db-0").Node, "--keep-disk").start()
+	require.Error(t, refused.wait(time.Minute))
+	require.Contains(t, refused.out.String(), "has its only replica on")
+}
+
+func TestQuorumReturnsWithAKeptDisk(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	i := startThreeReplicas(t)
+	i.inSync("db-0")
+	home := i.pod("db-0").Node
+	i.dev("fail-node", "node-1", "--keep-disk", "--replace-after", "1h").run(time.Minute)
+	second := i.dev("fail-node", home, "--keep-disk", "--replace-after", "1h").start()
+	require.Error(t, second.wait(2*time.Minute))
+	require.Contains(t, second.out.String(), "pod db-0")
+	i.dev("return-node", "node-1").run(time.Minute)
+	i.dev("return-node", home).run(time.Minute)
+	i.inSync("db-0")
+}
+
 // TestFailedNodeReturns checks that a node that returns in time keeps its replica, and that a node
 // that returns after its replica was replaced has no effect on the volume.
 func TestFailedNodeReturns(t *testing.T) {

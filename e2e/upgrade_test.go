@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/e2e/supervisor"
+	"github.com/remora-storage/remora/internal/longtest"
 )
 
 // upgrade prepares a `remora dev upgrade` command.
@@ -82,6 +83,32 @@ func TestUpgradeToAnotherProtocol(t *testing.T) {
 	i.killSidecar("db-0")
 	c.send("go on")
 	c.ok(time.Minute)
+}
+
+func TestUpgradeOfAKeeperIsRolledBack(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	i := startThreeReplicas(t)
+	i.inSync("db-0")
+	u := i.upgrade("keeper-node-1", "--binary", wrapped(t, `[ "$2" = --help ] || exit 1`, "")).start()
+	require.Error(t, u.wait(3*time.Minute))
+	require.Contains(t, u.out.String(), "the upgrade was rolled back")
+	i.inSync("db-0")
+}
+
+func TestUpgradeGrowsASharedVolume(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	i := startShared(t)
+	require.NoError(t, os.WriteFile(i.dir+".yaml", []byte(strings.Replace(sharedClaim("{replicas: 3}"), "4Gi", "5Gi", 1)), 0o644))
+	i.upgrade("db-1").run(time.Minute)
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		out := i.program("", nil, "df", "--output=size", "-B1", i.mount("db-2")).run(time.Minute)
+		if strings.Fields(out)[1] == strconv.Itoa(5<<30) {
+			return
+		}
+		require.True(t, time.Now().Before(deadline), out)
+	}
 }
 
 // TestGrowth checks that a larger size takes effect after a new start, after restart-pod, and after

@@ -61,13 +61,25 @@ func (s *supervisor) failNode(ctx context.Context, node string, replaceAfter tim
 	if !slices.Contains(s.nodes(), node) {
 		return Failure{}, fmt.Errorf("%w %q; there are: %s", errUnknownNode, node, strings.Join(s.nodes(), ", "))
 	}
+	for _, o := range s.objects(ctx) {
+		if keep && o.DesiredReplicas() == 1 && o.OwnerNode == node && !o.KeeperOwned() {
+			return Failure{}, fmt.Errorf("--keep-disk: volume %s has its only replica on %s, and dev mode cannot move its pod back "+
+				"there; fix: use a class with three replicas", title(o.Namespace, o.Name), node)
+		}
+	}
 	s.cfg.Log.Warn("simulating node failure", "node", node)
 	f, started, err := s.failOver(ctx, node, replaceAfter, keep)
 	if err != nil {
 		return f, err
 	}
 	s.triggerReconcile()
-	f.Pods, f.Found = s.awaitMoved(ctx, started)
+	wait := ctx
+	if keep && slices.ContainsFunc(f.Decisions, func(d Decision) bool { return d.Forced }) {
+		var cancel context.CancelFunc // the pod may need return-node, which waits for this call
+		wait, cancel = context.WithTimeout(ctx, startLimit)
+		defer cancel()
+	}
+	f.Pods, f.Found = s.awaitMoved(wait, started)
 	for _, o := range s.objects(ctx) {
 		if o.MajorityLost() && slices.ContainsFunc(o.Members, func(m v1alpha1.Member) bool { return m.Lost && m.Node == node }) {
 			f.Found = append(f.Found, majorityLost(&o, s.layout))
@@ -278,8 +290,8 @@ func majorityLost(o *v1alpha1.Volume, dir layout) string {
 	if o.DesiredReplicas() == 1 {
 		return fmt.Sprintf("volume %s has lost its only replica", title(o.Namespace, o.Name))
 	}
-	return fmt.Sprintf("volume %s has lost the majority of its disks (%s); bring one back with remora dev "+
-		"return-node, or continue from a surviving replica with: remora dev accept-loss %s --accept-data-loss --dir %s",
+	return fmt.Sprintf("volume %s has lost the majority of its disks (%s); "+
+		"continue from a surviving replica with: remora dev accept-loss %s --accept-data-loss --dir %s",
 		title(o.Namespace, o.Name), transition.Describe(o), title(o.Namespace, o.Name), dir)
 }
 

@@ -187,6 +187,9 @@ func (p *pod) reloadRunning(ctx context.Context, i *instance) error {
 	if err := i.setCommand(want); err != nil {
 		return err
 	}
+	if err := p.s.joinShared(ctx, want, i.uid); err != nil { // the owner takes the size from the Volume
+		return err
+	}
 	p.want(want)
 	return nil
 }

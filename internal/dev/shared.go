@@ -68,7 +68,7 @@ func addClient(o *v1alpha1.Volume, v spec.Volume, c v1alpha1.Client) error {
 	} else if len(o.Clients) >= v1alpha1.MaxClients {
 		return fmt.Errorf("%d pods mount the volume, which is the limit; run fewer pods", len(o.Clients))
 	}
-	v.Name = "shared"
+	v.Name, o.Size = "shared", max(o.Size, v.Size)
 	o.Clients, o.OwnerSettings = append(o.Clients, c), podsocket.OwnerSettings(v)
 	return nil
 }

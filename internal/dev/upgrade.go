@@ -47,9 +47,22 @@ func (s *supervisor) upgrade(ctx context.Context, title, path string) (pause tim
 		return 0, fmt.Errorf("pod %s was not changed: %w", title, err)
 	}
 	if k != nil {
-		return k.restart(ctx, staged)
+		return k.upgrade(ctx, staged)
 	}
 	return p.upgrade(ctx, staged)
+}
+
+// upgrade restarts a keeper with another binary, and with the previous one if that does not respond.
+func (k *keeper) upgrade(ctx context.Context, binary string) (time.Duration, error) {
+	k.mu.Lock()
+	previous := cmp.Or(k.binary, k.s.program())
+	k.mu.Unlock()
+	pause, err := k.restart(ctx, binary)
+	if err != nil {
+		_, failed := k.restart(context.WithoutCancel(ctx), previous)
+		err = errors.Join(fmt.Errorf("the upgrade was rolled back: %w", err), failed)
+	}
+	return pause, err
 }
 
 // stage copies a binary to DIR/bin under a name derived from its hash, and checks that it is a
