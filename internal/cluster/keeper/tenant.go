@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -59,9 +60,12 @@ func (t *tenant) run(ctx context.Context) {
 		}
 		if ctx.Err() != nil {
 			return
+		} else if errors.Is(err, errNewDisk) {
+			t.k.cfg.Logger.Info("restarting a tenant process for a new disk", "namespace", t.name)
+		} else {
+			t.k.metrics.restarts.Inc()
+			t.k.cfg.Logger.Warn("tenant process exited, restarting", "namespace", t.name, "err", err)
 		}
-		t.k.metrics.restarts.Inc()
-		t.k.cfg.Logger.Warn("tenant process exited, restarting", "namespace", t.name, "err", err)
 		retry.Wait(ctx)
 	}
 }
