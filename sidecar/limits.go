@@ -46,7 +46,7 @@ var (
 	peerReadBytes = prometheus.NewDesc("remora_volume_peer_read_bytes_total",
 		"Bytes that were read from other replicas, because the owner's disk was slow or busy.", []string{"volume"}, nil)
 	backgroundBytes = prometheus.NewDesc("remora_background_bytes_total",
-		"Bytes that rebuilds, scrubs and uploads have transferred.", nil, nil)
+		"Bytes of background work, such as rebuilds, scrubs and snapshot uploads. Eviction and log shipping do not count.", nil, nil)
 	backgroundWait = prometheus.NewDesc("remora_background_wait_seconds_total",
 		"Time that rebuilds, scrubs and uploads have waited for the node's background budget.", nil, nil)
 )
