@@ -7,9 +7,9 @@ import "slices"
 type BucketStatus struct {
 	// URL of the bucket. It is empty until a bucket has passed its check.
 	URL string `json:"url,omitempty"`
-	// Secret is the last spec.bucket.secret with this URL.
+	// Secret is the last spec.bucket.secret with which this URL has passed its check.
 	Secret string `json:"secret,omitempty"`
-	// Identity is the last spec.bucket.identity with this URL.
+	// Identity is the last spec.bucket.identity with which this URL has passed its check.
 	Identity BucketIdentity `json:"identity,omitempty"`
 	// Former lists the URLs of earlier buckets whose content was copied to this one.
 	Former []string `json:"former,omitempty"`

@@ -90,7 +90,8 @@ type ClusterStatus struct {
 	// ObservedGeneration is the metadata.generation that the controller has acted on. A change of the
 	// status advances both.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// Operation is the clone, import, restore, revert, move, promotion or demotion in progress.
+	// Operation is the long-running operation in progress. If there are several, it is the one that
+	// limits the volume most.
 	// +optional
 	Operation Operation `json:"operation,omitzero"`
 
@@ -102,8 +103,9 @@ type ClusterStatus struct {
 
 	// NamespaceUID distinguishes the volume's namespace from a later namespace with the same name.
 	NamespaceUID string `json:"namespaceUID,omitempty"`
-	// Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
-	// kinds that are not built into Kubernetes.
+	// Workload is the KIND/NAME of the workload that creates the pods of an annotated volume. It is
+	// empty for a claim, for a ReplicaSet without a Deployment, and for controllers outside the API
+	// groups apps and batch.
 	Workload string `json:"workload,omitempty"`
 	// AcceptedLosses counts how often an administrator accepted data loss and the volume continued
 	// from one replica. ConfIndex restarts each time.
@@ -127,7 +129,8 @@ type ClusterStatus struct {
 	// HandedOverTo is the namespace that has imported the volume. Its PersistentVolume then no longer
 	// keeps this Volume.
 	HandedOverTo string `json:"handedOverTo,omitempty"`
-	// Reverts counts the requests to revert the volume, including those that failed.
+	// Reverts counts the requests to revert the volume that had the expected number, including
+	// those that failed. Only the Volume with the request counts it.
 	Reverts int `json:"reverts,omitempty"`
 	// Revert describes the latest revert.
 	// +optional
@@ -155,24 +158,28 @@ type ClusterStatus struct {
 	// +optional
 	Backup BackupStatus `json:"backup,omitzero"`
 
-	// Format is the newest format version that all members can read. No member writes a newer one.
+	// Format is the newest format version that all members have reported they can read. It never
+	// decreases, and no member writes a newer one.
 	Format int `json:"format,omitempty"`
-	// Copies is the number of in-sync replicas and the desired number, such as "3/3".
+	// Copies is the number of in-sync replicas and the desired number, such as "3/3". It does not
+	// count a witness.
 	Copies string `json:"copies,omitempty"`
-	// ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
-	// only after 15 seconds.
+	// ReplicaStates has the state of each member, by its replica ID. Like Copies, it usually
+	// records a failure only after 15 seconds.
 	ReplicaStates map[string]string `json:"replicaStates,omitempty"`
 	// Verification is the result of the last annotation remora.dev/verify.
 	// +optional
 	Verification Verification `json:"verification,omitzero"`
-	// Used is the percentage of the volume's size that is in use. It is at most a minute old while
-	// a pod uses the volume.
+	// Used is the percentage of the volume's size that is in use. It changes at most every 30
+	// seconds, and keeps its last value while no pod uses the volume. Raw devices and volumes with
+	// engine local are not measured.
 	Used string `json:"used,omitempty"`
 	// UsedInodes is the percentage of the volume's inodes that is in use.
 	UsedInodes string `json:"usedInodes,omitempty"`
 	// Summary is what `kubectl get volumes` prints.
 	Summary Summary `json:"summary,omitzero"`
-	// Avoid lists nodes on which the next pod would be unable to mount the volume.
+	// Avoid lists the nodes that the volume's next pod is kept away from, such as a node that is
+	// not responding or whose replica is failing.
 	Avoid []string `json:"avoid,omitempty"`
 	// Conditions are Ready, Copies, Room, FreeSpace, OwnerHeard, Placement and Orphaned.
 	// +listType=map
@@ -212,27 +219,30 @@ type Garbage struct {
 	Due bool `json:"due,omitempty"`
 }
 
-// ClusterPolicy is the part of a class that the controller reads. Changes also apply to existing
-// volumes.
+// ClusterPolicy is the part of a class that the controller reads.
 type ClusterPolicy struct {
-	// Reclaim determines what happens to a volume after its workload is deleted. Empty means Retain.
+	// Reclaim determines what happens to an annotated volume after its workload is deleted. Empty
+	// means Retain.
 	// +kubebuilder:validation:Enum=Retain;Delete
 	Reclaim Reclaim `json:"reclaim,omitempty"`
-	// KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone. Empty
-	// means 24h.
+	// KeepFor is how long the deletion of a volume can be undone, and how long reclaim Delete waits
+	// before it deletes an annotated volume. Empty means 24h.
 	// +kubebuilder:validation:Pattern=`^([0-9]{1,5}[hms])+$`
 	KeepFor string `json:"keepFor,omitempty"`
-	// Locality determines whether a pod needs a replica on its own node. Empty means "required". With
-	// "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
-	// disk, and continues on one if its disk fails.
+	// Locality determines whether a pod needs a replica on its own node. Empty means "required".
+	// With "preferred", a pod without a user namespace gets a remote mount on a node that the
+	// selectors exclude, that has no suitable disk, or that lacks the only replica. It also
+	// continues on one if its disk fails.
 	// +kubebuilder:validation:Enum=required;preferred
 	Locality Locality `json:"locality,omitempty"`
-	// NodeSelector selects the nodes for replicas other than the one on the pod's node.
+	// NodeSelector selects the nodes for replicas. With locality "required", the pod's node gets a
+	// replica even if it is not selected.
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
-	// other replicas of the class.
+	// WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. Other replicas
+	// of the class are placed on these nodes only for a pod that runs there.
 	WitnessNodeSelector map[string]string `json:"witnessNodeSelector,omitempty"`
-	// DiskTags restricts replicas to the disks that have all of these tags.
+	// DiskTags restricts replicas to the disks that have all of these tags. A witness that
+	// WitnessNodeSelector places needs no such disk.
 	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
 	DiskTags []string `json:"diskTags,omitempty"`
 	// Namespaces lists the namespaces that may create volumes of this class. An entry that ends in *
@@ -240,11 +250,13 @@ type ClusterPolicy struct {
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:items:Pattern=`^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$`
 	Namespaces []string `json:"namespaces,omitempty"`
-	// BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
-	// whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+	// BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of
+	// this class, whose content the node's kernel parses. An entry that ends in * matches a prefix.
+	// Unset means none. Privileged mode ignores the list.
 	// +kubebuilder:validation:items:Pattern=`^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$`
 	BlockNamespaces []string `json:"blockNamespaces,omitempty"`
-	// Limits are the I/O limits of each volume. A change applies to running pods.
+	// Limits are the I/O limits of each volume that does not set its own. A change applies to
+	// running pods, except in privileged mode.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`
 	// Failover determines whether pods on a lost node are moved. Empty means "auto".
@@ -258,7 +270,8 @@ type ClusterPolicy struct {
 	// +optional
 	BucketScrub BucketScrub `json:"bucketScrub,omitzero"`
 	// Restore determines whether a pod waits for the content of a volume that is restored from the
-	// bucket. Empty means "lazy".
+	// bucket. Empty means "lazy". A restore with accept-data-loss is always full, and the promotion
+	// of a standby is always lazy.
 	// +kubebuilder:validation:Enum=lazy;full
 	Restore RestorePolicy `json:"restore,omitempty"`
 }

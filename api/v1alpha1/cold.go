@@ -12,8 +12,9 @@ type ColdStatus struct {
 	Class string `json:"class,omitempty"`
 	// Bucket is the URL of the bucket. It is empty if the volume does not depend on a bucket.
 	Bucket string `json:"bucket,omitempty"`
-	// Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-	// volume's own ID stands for all pins on the snapshot that it was restored from.
+	// Unpin lists removed replicas, and former replica groups of this site, whose pins the
+	// controller has yet to drop from the bucket. The volume's own ID stands for all pins on the
+	// snapshot that it was restored from.
 	Unpin []string `json:"unpin,omitempty"`
 }
 

@@ -2,8 +2,8 @@ package v1alpha1
 
 // Grants records what the controller has entrusted to nodes for one volume. Only the controller may change it.
 type Grants struct {
-	// Nodes lists the nodes that may change the Volume: those of its replicas, and those of the pods that
-	// use it or are about to.
+	// Nodes lists the nodes that may change the Volume: those of its members and its garbage, and
+	// those of the pods that use it or are about to.
 	// +listType=atomic
 	Nodes []string `json:"nodes,omitempty"`
 	// Classes lists the VolumeClasses whose bucket credentials the nodes of the replicas get.

@@ -5,15 +5,14 @@ import "cmp"
 // MinIOPS is the lowest value of IOLimits.IOPS.
 const MinIOPS = 100
 
-// IOLimits limits the reads and writes of a volume together. Requests above a limit wait; they never
-// fail. Reads from the page cache and fsync are not counted.
+// IOLimits limits the reads and writes of a volume together. Requests above a limit wait; they
+// never fail. Reads from the page cache and fsync are not counted. A zero field sets no limit.
 type IOLimits struct {
-	// IOPS is the number of reads and changes per second. Unset means no limit.
+	// IOPS is the number of reads and changes per second.
 	// +kubebuilder:validation:Minimum=100
 	// +kubebuilder:validation:Maximum=100000000
 	IOPS int64 `json:"iops,omitempty"`
-	// Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-	// limit.
+	// Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi.
 	// +kubebuilder:validation:Pattern=`^[1-9][0-9]{0,5}[MG]i$`
 	Bandwidth Rate `json:"bandwidth,omitempty"`
 }

@@ -43,17 +43,18 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: create a smaller volume, and copy the files"
 	Size int64 `json:"size"`
 	// Replicas is the desired number of replicas. It can be changed while the volume is in use. If
-	// it is omitted, the volume keeps its current number.
+	// it is omitted, the volume keeps its current number, except that it gets 3 with the built-in
+	// class replicated.
 	Replicas int `json:"replicas,omitempty"`
 	// Witness adds a voter that stores no content to a volume with two replicas. It can change together
 	// with Replicas, from or to one replica.
 	Witness bool `json:"witness,omitempty"`
-	// Reclaim determines what happens to the volume after its workload is deleted. Default: the
-	// value of the class, or Retain.
+	// Reclaim determines what happens to an annotated volume after its workload is deleted.
+	// Default: the value of the class, or Retain.
 	// +kubebuilder:validation:Enum=Retain;Delete
 	Reclaim Reclaim `json:"reclaim,omitempty"`
-	// KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
-	// Default: the value of the class, or 24h.
+	// KeepFor is how long the deletion of the volume can be undone, and how long reclaim Delete
+	// waits before it deletes an annotated volume. Default: the value of the class, or 24h.
 	// +kubebuilder:validation:MaxLength=24
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]{1,5}[hms])+$')",message="keepFor: allowed are hours, minutes and seconds: write for example 168h for a week"
 	KeepFor string `json:"keepFor,omitempty"`
@@ -62,8 +63,9 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:MaxLength=8
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[1-9][0-9]{0,5}[MG]i$')",message="rebuildRate: allowed is a whole number of Mi or Gi per second, at least 1Mi, because a rebuild must finish: write for example 200Mi"
 	RebuildRate Rate `json:"rebuildRate,omitempty"`
-	// Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
-	// a claim with a VolumeAttributesClass, the controller sets it.
+	// Limits overrides the I/O limits of the class; an unset field keeps the value of the class. It
+	// can be changed while the volume is in use. For a claim with a VolumeAttributesClass, the
+	// controller sets it.
 	// +optional
 	Limits IOLimits `json:"limits,omitzero"`
 	// Claim is the PersistentVolumeClaim that the volume belongs to or last belonged to. Pods can
@@ -71,8 +73,9 @@ type VolumeObjectSpec struct {
 	// instead of Reclaim.
 	// +kubebuilder:validation:MaxLength=253
 	Claim string `json:"claim,omitempty"`
-	// FS is the file system with which a claim's volume is formatted in block mode. It is empty in
-	// filesystem mode, and "none" for a raw device.
+	// FS is the file system with which a volume that was provisioned for a claim is formatted in
+	// block mode, or "none" for a raw device. It is empty in filesystem mode, and for a volume that
+	// was created from annotations.
 	// +kubebuilder:validation:Enum=ext4;xfs;none
 	FS string `json:"fs,omitempty"`
 	// From is the snapshot or point in time from which a claim's volume is restored at its first
@@ -98,7 +101,7 @@ func (o *VolumeObject) ID() string { return cmp.Or(o.Status.ID, string(o.UID)) }
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.standby) || !has(oldSelf.standby.role) || has(self.standby)",message="another cluster may have this volume, and status.standby cannot be removed; if a Remora component sent this update, upgrade it"
 type VolumeObjectStatus struct {
 	// ID identifies the volume to its replicas and its encryption key. It is preserved when the
-	// object is restored from a backup.
+	// volume is undeleted, or when a node recreates a lost object.
 	// +kubebuilder:validation:MaxLength=64
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the volume ID is immutable"
 	ID string `json:"id,omitempty"`
@@ -114,13 +117,15 @@ type VolumeObjectStatus struct {
 	// KeyID identifies the encryption key. It is empty if encryption is off, or no key has been
 	// chosen yet.
 	KeyID string `json:"keyID,omitempty"`
-	// Phase is empty until the first replicas exist, and then Bootstrapping, Ready or Deleted.
+	// Phase is empty until the first replicas exist, and then Bootstrapping, Ready or Deleted. It
+	// is empty again once the volume has become a standby.
 	Phase Phase `json:"phase,omitempty"`
 	// Replicas is the number of replicas that the volume is being brought to. 0 means 1.
 	Replicas int `json:"replicas,omitempty"`
 	// Grouped is set if the volume uses the multi-replica protocol even with one replica.
 	Grouped bool `json:"grouped,omitempty"`
-	// Nodes lists the desired nodes of the replicas and the witness.
+	// Nodes lists the desired nodes of the replicas and the witness. It is empty while the volume
+	// does not use the multi-replica protocol.
 	Nodes []string `json:"nodes,omitempty"`
 	// Witness is the node of the witness, if there is one.
 	Witness string `json:"witness,omitempty"`
@@ -130,24 +135,28 @@ type VolumeObjectStatus struct {
 	Members []Member `json:"members,omitempty"`
 	// ConfIndex is the log index of the newest membership change that Members reflects.
 	ConfIndex uint64 `json:"confIndex,omitempty"`
-	// Survivor is the replica that continues alone after an administrator accepted data loss.
+	// Survivor is the replica that continues alone after an administrator accepted data loss. It is
+	// cleared once that replica has done so.
 	Survivor string `json:"survivor,omitempty"`
 	// Epoch is the highest epoch that has been granted to an owner.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Incarnation is the highest incarnation that has been granted to an owner's process.
 	// +kubebuilder:validation:Format=int64
 	Incarnation uint32 `json:"incarnation,omitempty"`
-	// OwnerPod is the pod that was last granted the volume. It may have ended.
+	// OwnerPod is the pod that was last granted the volume. It may have ended. A volume with
+	// sharing "cluster" has none.
 	OwnerPod string `json:"ownerPod,omitempty"`
 	// OwnerUID is the UID of that pod, or a value that matches no pod after the volume was taken
 	// from it.
 	OwnerUID string `json:"ownerUID,omitempty"`
-	// OwnerNode is the node of the sidecar or keeper that owns the volume.
+	// OwnerNode is the node of the sidecar or keeper that owns the volume, or last owned it.
 	OwnerNode string `json:"ownerNode,omitempty"`
-	// AssignedNode is the node of the newest pod. While the volume has no replica, it can instead
-	// be the node whose keeper creates the first one.
+	// AssignedNode is the node of the newest pod with a local mount. It is cleared while a keeper
+	// serves remote mounts. While the volume has no replica, it can instead be the node whose
+	// keeper creates the first one or maintains a standby.
 	AssignedNode string `json:"assignedNode,omitempty"`
-	// AssignedDisk is the disk directory that was assigned to the newest pod.
+	// AssignedDisk is the disk directory that was assigned to the newest pod. It is empty if that
+	// pod has a remote mount.
 	AssignedDisk string `json:"assignedDisk,omitempty"`
 	// FSType is the file system of a formatted block volume: ext4, xfs, or none for a raw device.
 	FSType string `json:"fsType,omitempty"`

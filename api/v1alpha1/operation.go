@@ -25,7 +25,8 @@ const (
 type Operation struct {
 	// Kind is Clone, Import, Restore, Revert, Move, Follow, Promote or Demote.
 	Kind OperationKind `json:"kind,omitempty"`
-	// Target is the dataSource, snapshot, time or node that the operation is about.
+	// Target is the dataSource, snapshot, time or followed volume that the operation is about. For
+	// a move, it names both nodes.
 	Target string `json:"target,omitempty"`
 	// Phase names the current step.
 	Phase string `json:"phase,omitempty"`

@@ -34,10 +34,11 @@ type BucketSpec struct {
 	// AWS_SECRET_ACCESS_KEY, or AZURE_STORAGE_KEY.
 	Secret string `json:"secret,omitempty"`
 	// RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
-	// it and stored in the bucket. It is required unless sealing is off.
+	// it and stored in the bucket. It is required unless sealing is off or the bucket is local.
 	RecoveryKey string `json:"recoveryKey,omitempty"`
-	// RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
-	// from the bucket once they are also encrypted with RecoveryKey.
+	// RetiredKey is an earlier RecoveryKey. In the namespaces that have a Volume of the class, the
+	// volume keys that were encrypted with it are deleted from the bucket once they are also
+	// encrypted with RecoveryKey.
 	RetiredKey string `json:"retiredKey,omitempty"`
 	// Identity makes the keepers use their cloud identity instead of keys. Secret is then optional.
 	// +kubebuilder:validation:Enum=aws;gcp;azure
@@ -71,17 +72,16 @@ type Snapshot struct {
 type SnapshotSpec struct {
 	// Selector selects pods in the namespace. If it is omitted, volumes, claim or claims is required.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
-	// in each pod (data). Default: all.
+	// Volumes lists volumes of the selected pods, either by the name of the claim or of the
+	// annotated Volume (data-db-0), or by the name in each pod (data). Default: all.
 	Volumes []string `json:"volumes,omitempty"`
-	// Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
-	// volumes.
+	// Claim names one PersistentVolumeClaim or Volume. No pod needs to use it, unless there are
+	// hooks. It cannot be combined with selector or volumes.
 	Claim string `json:"claim,omitempty"`
-	// Claims is like Claim for several claims, which are captured at one point in time. It also accepts
-	// the names of Volumes.
+	// Claims is like Claim for several claims or Volumes, which are captured at one point in time.
 	Claims []string `json:"claims,omitempty"`
-	// Hooks run commands before and after the snapshot. They require permission to exec into the
-	// pods of the namespace.
+	// Hooks run commands before and after the snapshot. The controller needs permission to exec
+	// into the pods of the namespace, which a RoleBinding to the ClusterRole remora-hooks grants.
 	// +optional
 	Hooks Hooks `json:"hooks,omitzero"`
 	// Full uploads all data, instead of reusing data that is already in the bucket.
@@ -100,8 +100,8 @@ func (s *SnapshotSpec) AllClaims() []string {
 type Hooks struct {
 	// Before lists commands that run before the snapshot. If one fails, no snapshot is taken.
 	Before []Hook `json:"before,omitempty"`
-	// After lists commands that run after the snapshot, even if it failed. They do not wait for the
-	// upload.
+	// After lists commands that run after the volumes are frozen, and also if a before hook or the
+	// freeze has failed. They do not wait for the upload.
 	After []Hook `json:"after,omitempty"`
 }
 
@@ -110,10 +110,11 @@ type Hook struct {
 	// Command is an executable and its arguments. It does not run in a shell.
 	// +kubebuilder:validation:MinItems=1
 	Command []string `json:"command"`
-	// Container names the container that runs the command. Pods without this container are skipped.
-	// Default: the first container of each pod.
+	// Container names the container that runs the command. Pods without this container are skipped,
+	// but at least one pod must have it. Default: the first container of each pod.
 	Container string `json:"container,omitempty"`
-	// Timeout limits the command's run time, from 1s to 1h. Default: 30s.
+	// Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+	// 30s.
 	Timeout string `json:"timeout,omitempty"`
 }
 
@@ -151,8 +152,8 @@ type SnapshotStatus struct {
 	// Time is the point in time that the snapshot captures.
 	// +optional
 	Time metav1.Time `json:"time,omitzero"`
-	// Consistency is Application if there were before hooks and all hooks succeeded, otherwise
-	// Crash.
+	// Consistency is Application if there were before hooks, all hooks succeeded and no container
+	// exited or restarted meanwhile, otherwise Crash.
 	Consistency string `json:"consistency,omitempty"`
 	// Class names the VolumeClass whose bucket stores the snapshot.
 	Class string `json:"class,omitempty"`
@@ -170,15 +171,17 @@ type SnapshotStatus struct {
 type SnapshotVolume struct {
 	// Name is the name of the claim or the Volume.
 	Name string `json:"name"`
-	// ID is status.id of the Volume.
+	// ID is status.id of the Volume. For a claim that has never been mounted, it is the ID of the
+	// volume whose snapshot the claim starts from.
 	ID string `json:"id"`
 	// Time is when the volume was frozen.
 	Time metav1.Time `json:"time"`
 	// Number is the N in NAME@N. It is set once the snapshot is stored.
 	Number uint64 `json:"number,omitempty"`
-	// Bytes is the size of the volume's content.
+	// Bytes is the size of the volume's content. It is set once the snapshot is stored.
 	Bytes int64 `json:"bytes,omitempty"`
-	// Node is the node that takes the snapshot of spec.claim or spec.claims.
+	// Node is the node that takes the snapshot of spec.claim or spec.claims. It is cleared once the
+	// snapshot is stored.
 	Node string `json:"node,omitempty"`
 	// Claim describes the volume and its claim at the time of the snapshot.
 	// +optional
@@ -191,9 +194,9 @@ type SnapshotClaim struct {
 	Size int64 `json:"size,omitempty"`
 	// StorageClass is the class of the claim. An annotated volume has none.
 	StorageClass string `json:"storageClass,omitempty"`
-	// AccessMode is ReadWriteOnce, ReadWriteOncePod or ReadWriteMany.
+	// AccessMode is ReadWriteOnce, ReadWriteOncePod or ReadWriteMany. An annotated volume has none.
 	AccessMode string `json:"accessMode,omitempty"`
-	// VolumeMode is Block for a raw device.
+	// VolumeMode is Block for a raw device, and otherwise Filesystem.
 	VolumeMode string `json:"volumeMode,omitempty"`
 }
 
@@ -211,7 +214,8 @@ type SnapshotSchedule struct {
 type SnapshotScheduleSpec struct {
 	SnapshotSpec `json:",inline"`
 
-	// Schedule uses CronJob syntax: "0 3 * * *", "@hourly", "@every 10m".
+	// Schedule uses CronJob syntax: "0 3 * * *", "@hourly", "@every 10m". It runs no more often
+	// than the controller's --min-schedule-interval, which is 1m by default.
 	Schedule string `json:"schedule"`
 	// TimeZone applies to the schedule and to the periods in keep, such as "Europe/Berlin".
 	// Default: UTC.
@@ -225,10 +229,19 @@ type SnapshotScheduleSpec struct {
 // the last N hours, days, weeks and months that have one.
 // +kubebuilder:validation:MinProperties=1
 type Keep struct {
-	Last    *Count `json:"last,omitempty"`
-	Hourly  *Count `json:"hourly,omitempty"`
-	Daily   *Count `json:"daily,omitempty"`
-	Weekly  *Count `json:"weekly,omitempty"`
+	// Last is the number of newest snapshots that are retained. Unset means 1.
+	Last *Count `json:"last,omitempty"`
+	// Hourly is the number of hours whose newest snapshot is retained. Only hours with a snapshot
+	// count.
+	Hourly *Count `json:"hourly,omitempty"`
+	// Daily is the number of days whose newest snapshot is retained. Only days with a snapshot
+	// count.
+	Daily *Count `json:"daily,omitempty"`
+	// Weekly is the number of ISO weeks whose newest snapshot is retained. Only weeks with a
+	// snapshot count.
+	Weekly *Count `json:"weekly,omitempty"`
+	// Monthly is the number of months whose newest snapshot is retained. Only months with a
+	// snapshot count.
 	Monthly *Count `json:"monthly,omitempty"`
 }
 
@@ -240,8 +253,8 @@ type Count int
 
 // SnapshotScheduleStatus is the observed state of a schedule, written by the controller.
 type SnapshotScheduleStatus struct {
-	// Message explains why the schedule creates no snapshots, or why none has reached the bucket
-	// since the last successful one.
+	// Message explains why the schedule creates no snapshots, why none has reached the bucket since
+	// the last successful one, or why it runs less often than requested.
 	Message string `json:"message,omitempty"`
 	// LastScheduleTime is the scheduled time of the newest Snapshot.
 	// +optional
@@ -251,7 +264,9 @@ type SnapshotScheduleStatus struct {
 	LastSuccessfulTime metav1.Time `json:"lastSuccessfulTime,omitzero"`
 	// ObservedGeneration is the metadata.generation that the status describes.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// Conditions has Ready, which is false if the schedule is invalid or its last snapshot has failed.
+	// Conditions has Ready, which is false if the schedule is invalid or exceeds the namespace's
+	// limit of schedules. Unless the schedule is suspended, it is also false if a Snapshot cannot
+	// be created, or one has failed since the last stored one.
 	// +listType=map
 	// +listMapKey=type
 	Conditions *[]metav1.Condition `json:"conditions,omitempty"` // a pointer keeps the struct comparable

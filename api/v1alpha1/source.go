@@ -41,8 +41,8 @@ type SourceStatus struct {
 	// Number is the number of that snapshot.
 	Number uint64 `json:"number,omitempty"`
 
-	// Volume is set instead for a clone without a bucket. It names the Volume whose replica the
-	// keeper on status.assignedNode copies.
+	// Volume is set instead if a class has no bucket, or the source is superseded. It names the
+	// Volume whose replica the keeper on status.assignedNode copies.
 	Volume string `json:"volume,omitempty"`
 }
 

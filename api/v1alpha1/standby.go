@@ -54,11 +54,13 @@ type StandbyStatus struct {
 	ActiveSite string `json:"activeSite,omitempty"`
 	// ActiveToken is the token of that site.
 	ActiveToken string `json:"activeToken,omitempty"`
-	// ActiveState is the state of that site: active, released, promoting or unknown.
+	// ActiveState is the state of that site: active, released, promoting or unknown. It is cleared
+	// when a periodic read of the bucket fails.
 	ActiveState string `json:"activeState,omitempty"`
 	// RecoverableUntil is a time up to which a promotion keeps every write that fsync has acknowledged.
 	RecoverableUntil *metav1.MicroTime `json:"recoverableUntil,omitempty"`
-	// LagSeconds was the time since RecoverableUntil at the last update, or 0 if the volume was released.
+	// LagSeconds was the time since RecoverableUntil at the last update, or 0 if the volume was
+	// released. It is set only in the role Standby.
 	LagSeconds *int64 `json:"lagSeconds,omitempty"`
 	// Windows lists the newest intervals in which any point in time can be promoted, oldest first.
 	Windows []RecoveryWindow `json:"windows,omitempty"`
@@ -67,7 +69,7 @@ type StandbyStatus struct {
 	Request string `json:"request,omitempty"`
 	// Refusal is why that request has had no effect.
 	Refusal string `json:"refusal,omitempty"`
-	// Accepted is the request that is being carried out.
+	// Accepted is the request for a promotion that is being carried out.
 	Accepted string `json:"accepted,omitempty"`
 	// Replaces is the token that a promotion replaces.
 	Replaces string `json:"replaces,omitempty"`

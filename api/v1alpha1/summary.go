@@ -13,14 +13,17 @@ type Summary struct {
 	// Size is spec.size as a quantity, such as 8Gi.
 	Size string `json:"size,omitempty"`
 	// State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-	// quorum is confirmed), Reverting, Terminating, Deleted, or standby.role unless that is Active.
-	// Unlike the phase, it follows the replicas' health.
+	// quorum is confirmed, or writes are blocked), Reverting, Terminating, Deleted, or standby.role
+	// unless that is Active. Unlike the phase, it follows the replicas' health.
 	State State `json:"state,omitempty"`
-	// Pod is the pod that uses the volume. Unlike ownerPod, it is empty once that pod has ended.
+	// Pod is the pod that uses the volume. Unlike ownerPod, it is cleared a few seconds after that
+	// pod has ended. With sharing "cluster", it is the first client and the number of others, as in
+	// "web-0,+2".
 	Pod string `json:"pod,omitempty"`
-	// Node is the node of Pod.
+	// Node is the node of Pod. With sharing "cluster", it is the node of the keeper that owns the
+	// volume.
 	Node string `json:"node,omitempty"`
-	// Nodes lists the nodes that have a replica, separated by commas.
+	// Nodes lists the nodes that have a replica or the witness, separated by commas.
 	Nodes string `json:"nodes,omitempty"`
 }
 

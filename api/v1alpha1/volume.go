@@ -101,7 +101,8 @@ type Member struct {
 	Pod string `json:"pod,omitempty"`
 	// Address is the HOST:PORT of the serving process.
 	Address string `json:"address,omitempty"`
-	// Filled is set once a learner has been fully rebuilt and verified.
+	// Filled is set once a learner has been fully rebuilt and verified. The first members of a
+	// replica group have it from the start.
 	Filled bool `json:"filled,omitempty"`
 	// Lost is set if the replica's disk is permanently lost.
 	Lost bool `json:"lost,omitempty"`

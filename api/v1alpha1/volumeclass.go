@@ -32,8 +32,8 @@ type VolumeClassStatus struct {
 	// Bucket is the bucket that holds the class's snapshots.
 	// +optional
 	Bucket BucketStatus `json:"bucket,omitzero"`
-	// Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
-	// class with a bucket also has BucketUsable.
+	// Conditions has Ready, which is true if the class is valid, and spec.bucket, if set, is usable
+	// and in use. A class with a bucket also has BucketUsable and BucketProtected.
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
@@ -57,8 +57,9 @@ type VolumeClassSpec struct {
 	// +kubebuilder:validation:Enum=fsync;write
 	Durability Durability `json:"durability,omitempty"`
 	// DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
-	// means "concurrent", unless the volume reads from a bucket. Block volumes always behave as with
-	// "concurrent".
+	// means "concurrent", unless the volume reads from a bucket. Block-backed volumes and raw
+	// devices always behave as with "concurrent", and the files of ReadOnlyMany claims and of
+	// volumes with sharing "cluster" as with "serial".
 	// +kubebuilder:validation:Enum=serial;concurrent
 	DirectIO DirectIO `json:"directIO,omitempty"`
 	// PeerReads determines when reads go to other replicas. Empty means "inZone".
@@ -68,19 +69,20 @@ type VolumeClassSpec struct {
 	// "preferred". Empty means "durable".
 	// +kubebuilder:validation:Enum=durable;pipelined
 	RemoteWrites RemoteWrites `json:"remoteWrites,omitempty"`
-	// Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
-	// "off", blocks only have a CRC32C checksum.
+	// Sealing determines whether blocks are encrypted and authenticated. With "off", blocks only
+	// have a CRC32C checksum. Empty means "on", except with engine local, which has neither.
 	// +kubebuilder:validation:Enum=on;off
 	Sealing Sealing `json:"sealing,omitempty"`
-	// MinSize is the smallest size that a volume may request. Empty means no bound.
+	// MinSize is the smallest size that a volume may request. Empty means 1Mi.
 	// +kubebuilder:validation:Schemaless
 	// +kubebuilder:validation:XIntOrString
 	MinSize string `json:"minSize,omitempty"`
-	// MaxSize is the largest size that a volume may request. Empty means no bound.
+	// MaxSize is the largest size that a volume may request. Empty means 1Ei.
 	// +kubebuilder:validation:Schemaless
 	// +kubebuilder:validation:XIntOrString
 	MaxSize string `json:"maxSize,omitempty"`
-	// DefaultSize applies if a pod specifies no size. Empty means that pods must specify one.
+	// DefaultSize applies to an annotated volume without a size. Empty means that pods must specify
+	// one.
 	// +kubebuilder:validation:Schemaless
 	// +kubebuilder:validation:XIntOrString
 	DefaultSize string `json:"defaultSize,omitempty"`
@@ -116,29 +118,30 @@ type VolumeClassSpec struct {
 
 // SnapshotPolicy is the schedule and the retention policy for the snapshots of a class's volumes.
 type SnapshotPolicy struct {
-	// Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
-	// means all.
+	// Keep is how many of a volume's newest snapshots are retained. It neither counts nor deletes
+	// those of schedules, VolumeSnapshots and clones. Unset means all.
 	// +kubebuilder:validation:Minimum=1
 	Keep *int `json:"keep,omitempty"`
-	// Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
-	// "@hourly", "@every 10m". Empty means never.
+	// Schedule snapshots the volumes of the class in all namespaces, except those that are
+	// read-only, have no data yet or are not active at this site. It uses CronJob syntax: "0 3 * *
+	// *", "@hourly", "@every 10m". Empty means never.
 	Schedule string `json:"schedule,omitempty"`
 	// TimeZone applies to the schedule and to the periods in retention, such as "Europe/Berlin".
 	// Default: UTC.
 	TimeZone string `json:"timeZone,omitempty"`
-	// Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
-	// keep, and a schedule needs one of the two.
+	// Retention selects the scheduled snapshots that are retained for each volume. If it is unset,
+	// snapshots.keep applies as retention.last. A schedule needs one of the two.
 	// +optional
 	Retention Keep `json:"retention,omitzero"`
 }
 
 // TracePolicy sets the default I/O tracing mode of a class, and the modes that users may choose.
 type TracePolicy struct {
-	// Default applies if a pod specifies no mode: "auto", "every", "slow", "off" or "ratio:R" with
-	// 0 < R <= 1. Empty means "every".
+	// Default applies if a pod specifies no mode: "auto", "every", "slow", "slow:TIME", "off" or
+	// "ratio:R" with 0 < R <= 1. Empty means "every".
 	Default string `json:"default,omitempty"`
-	// Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Unset means all of them; an empty list
-	// means the default only.
+	// Allowed lists what a pod may choose besides the default: "auto", "every", "slow" (any time),
+	// "off", "ratio" (any ratio). Unset means all of them; an empty list means the default only.
 	// +kubebuilder:validation:items:Enum=auto;every;slow;off;ratio
 	Allowed []string `json:"allowed,omitempty"`
 	// DirectoryNames lets metrics name directories by their paths instead of their inode numbers.
