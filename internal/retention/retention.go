@@ -14,9 +14,9 @@ type Member struct {
 	Number uint64
 }
 
-// Expired returns the snapshots of which no member is among the newest keep of its volume, in their
+// Expired returns the snapshots of which no member is among the newest that its volume keeps, in their
 // original order. A snapshot group thus stays for as long as one of its volumes needs it.
-func Expired[S any](snapshots []S, members func(S) []Member, keep int) (expired []S) {
+func Expired[S any](snapshots []S, members func(S) []Member, keep func(volume string) int) (expired []S) {
 	type entry struct {
 		snapshot int
 		number   uint64
@@ -28,9 +28,9 @@ func Expired[S any](snapshots []S, members func(S) []Member, keep int) (expired 
 		}
 	}
 	kept := make([]bool, len(snapshots))
-	for _, entries := range byVolume {
+	for volume, entries := range byVolume {
 		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.number, b.number) })
-		for _, e := range entries[max(0, len(entries)-keep):] {
+		for _, e := range entries[max(0, len(entries)-keep(volume)):] {
 			kept[e.snapshot] = true
 		}
 	}
@@ -41,3 +41,6 @@ func Expired[S any](snapshots []S, members func(S) []Member, keep int) (expired 
 	}
 	return expired
 }
+
+// Each returns the argument keep of Expired for volumes that all keep n snapshots.
+func Each(n int) func(volume string) int { return func(string) int { return n } }

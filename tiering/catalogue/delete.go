@@ -129,7 +129,7 @@ func (cl *Client) Prune(ctx context.Context, keep int) (deleted []pack.Number, e
 		uncounted := func(s pack.Snapshot) bool { return s.Phase != pack.Stored || s.Automatic || s.Schedule != "" }
 		stored := slices.DeleteFunc(slices.Clone(c.Snapshots), uncounted)
 		itself := func(s pack.Snapshot) []retention.Member { return []retention.Member{{Number: uint64(s.Number)}} }
-		for _, s := range retention.Expired(stored, itself, keep) {
+		for _, s := range retention.Expired(stored, itself, retention.Each(keep)) {
 			if len(s.PinsAt(cl.now())) == 0 {
 				cl.remove(c, s.Number)
 				deleted = append(deleted, s.Number)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/bubble"
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -21,7 +22,7 @@ func TestPruneUnscheduled(t *testing.T) {
 			s.Schedule = g[2]
 			require.NoError(t, w.create(s))
 		}
-		deleted, err := w.c.PruneUnscheduled(t.Context(), 2, local("ab").Owns)
+		deleted, err := w.c.PruneUnscheduled(t.Context(), retention.Each(2), local("ab").Owns)
 		require.NoError(t, err)
 		require.Equal(t, []string{"1", "2"}, deleted)
 		require.Equal(t, []string{"nightly", "both", "3", "4"}, w.restorable())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/remora-storage/remora/internal/faulty"
 	"github.com/remora-storage/remora/internal/readbudget"
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
 )
@@ -29,7 +30,7 @@ func TestLongListsAreRefused(t *testing.T) {
 func TestPruningReportsALimitedNumberOfErrors(t *testing.T) {
 	const locked = `{"name":"g","deleting":true,"members":[{"id":"v"}]}`
 	c := clientWithGroups(t, `{"id":"v","keyID":"lost"}`, strings.Repeat(locked+",", 99)+locked)
-	_, err := c.PruneUnscheduled(t.Context(), 1, func(Group) bool { return true })
+	_, err := c.PruneUnscheduled(t.Context(), retention.Each(1), func(Group) bool { return true })
 	require.ErrorAs(t, err, new(noKeyError))
 	require.Equal(t, maxFailures, strings.Count(err.Error(), "\n"))
 }

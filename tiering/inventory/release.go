@@ -119,8 +119,9 @@ func (c *Client) deleteMatching(ctx context.Context, source *catalogue.Client, v
 }
 
 // PruneUnscheduled deletes each affected group without a schedule once every one of its volumes is in
-// at least keep newer groups of that kind. It continues after errors.
-func (c *Client) PruneUnscheduled(ctx context.Context, keep int, affected func(Group) bool) (deleted []string, _ error) {
+// as many newer groups of that kind as keep returns for its ID. It continues after errors.
+func (c *Client) PruneUnscheduled(ctx context.Context, keep func(id string) int, affected func(Group) bool,
+) (deleted []string, _ error) {
 	inv, err := c.Read(ctx)
 	if err != nil {
 		return nil, err

@@ -123,6 +123,33 @@ func TestRetentionSparesTheSnapshotsOfAnotherCluster(t *testing.T) {
 	}
 }
 
+func TestEachVolumeOfAGroupFollowsItsOwnClass(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	keepsAll := w.State().Classes[shop.class]
+	keepsAll.Snapshots.Keep = nil
+	w.State().Classes["archive"] = keepsAll
+	for id, class := range map[string]string{"id": shop.class, "other": "archive"} {
+		o := volume.NewObject("shop", id, class, 1<<30, 1)
+		o.Status.ID = id
+		w.State().Volumes = append(w.State().Volumes, o)
+	}
+	require.NoError(t, w.inventory(shop).Register(ctx, inventory.Volume{Name: "other", ID: "other"}, ""))
+	other := &catalogue.Client{Bucket: w.catalog.Bucket, Volume: "other"}
+	for _, n := range []string{"1", "2"} {
+		w.storeGroup(w.catalog, "own-"+n, "")
+		w.storeGroup(other, "other-"+n, "")
+	}
+	for _, class := range []string{"archive", shop.class} { // that of the group's first volume
+		both := &v1alpha1.Snapshot{Namespace: "shop", Status: v1alpha1.SnapshotStatus{Phase: v1alpha1.SnapshotStored,
+			Class: class, Volumes: []v1alpha1.SnapshotVolume{{ID: "id"}, {ID: "other"}}}}
+		require.NoError(t, w.pruneByClass(ctx, both))
+		inv, err := w.inventory(shop).Read(ctx)
+		require.NoError(t, err)
+		require.Nil(t, inv.Group("own-1"), class)
+		require.Len(t, inv.Groups, 3, class)
+	}
+}
+
 func TestRetentionKeepsTheLatestStateWhateverTheClocks(t *testing.T) {
 	for _, schedule := range []string{"nightly", ""} {
 		w := newWorld(t)

@@ -1,9 +1,11 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -118,14 +120,21 @@ func (r *runner) reportPruning(ctx context.Context, o rules.Object, setting stri
 	}
 }
 
-// pruneByClass applies snapshots.keep of the class after a Snapshot without a schedule is stored.
+// pruneByClass applies snapshots.keep after a Snapshot without a schedule is stored. Each volume follows its
+// own class, because a group can span classes. A volume that is not in this cluster keeps everything.
 func (r *runner) pruneByClass(ctx context.Context, stored *v1alpha1.Snapshot) error {
-	keep := r.State().Classes[stored.Status.Class].Snapshots.Keep
-	if keep == nil || *keep < 1 {
+	state, keeps := r.State(), map[string]int{}
+	for _, o := range state.Volumes {
+		if keep := state.Classes[o.Spec.Class].Snapshots.Keep; o.Namespace == stored.Namespace && keep != nil && *keep > 0 {
+			keeps[o.ID()] = *keep
+		}
+	}
+	if !slices.ContainsFunc(stored.Status.Volumes, func(v v1alpha1.SnapshotVolume) bool { return keeps[v.ID] > 0 }) {
 		return nil
 	}
 	at := location{stored.Namespace, stored.Status.Class}
-	deleted, err := r.inventory(at).PruneUnscheduled(ctx, *keep, r.affectedBy(stored))
-	r.reportPruning(ctx, stored, "snapshots.keep of class "+at.class, deleted, err)
+	keep := func(id string) int { return cmp.Or(keeps[id], math.MaxInt) }
+	deleted, err := r.inventory(at).PruneUnscheduled(ctx, keep, r.affectedBy(stored))
+	r.reportPruning(ctx, stored, "snapshots.keep in the classes of its volumes", deleted, err)
 	return r.mirror(ctx, at)
 }

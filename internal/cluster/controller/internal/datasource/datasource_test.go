@@ -10,6 +10,7 @@ import (
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/internal/cluster/controller/internal/protection"
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/pvc"
@@ -89,7 +90,7 @@ func TestAnUnfitVolumeGetsNoSource(t *testing.T) {
 func TestOnlyPolicyDeleteDeletesData(t *testing.T) {
 	w := newWorld(t)
 	require.ErrorIs(t, protection.NewGuard(w.Live, "prod").CheckName(t.Context(), content), inventory.ErrInUse)
-	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), 0, everyGroup)
+	deleted, err := w.Inventory("prod", "").PruneUnscheduled(t.Context(), retention.Each(0), everyGroup)
 	require.NoError(t, err)
 	require.Empty(t, deleted)
 	require.NoError(t, w.Live.Delete(t.Context(), w.reconcileContent(content)))

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/retention"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/inventory"
@@ -105,7 +106,7 @@ func TestAContentHoldsOffTheRetentionOfOtherClusters(t *testing.T) {
 	w := newWorld(t)
 	w.addOrdinaryContent()
 	requireKept := func() {
-		_, err := w.outsider().PruneUnscheduled(t.Context(), 0, everyGroup)
+		_, err := w.outsider().PruneUnscheduled(t.Context(), retention.Each(0), everyGroup)
 		require.NoError(t, err)
 		_, _, err = w.outsider().FindGroup(t.Context(), "source", "monday")
 		require.NoError(t, err)
@@ -116,7 +117,7 @@ func TestAContentHoldsOffTheRetentionOfOtherClusters(t *testing.T) {
 	requireKept()
 
 	w.deleteNamedContent("monday", snapv1.VolumeSnapshotContentRetain)
-	_, err := w.outsider().PruneUnscheduled(t.Context(), 0, everyGroup)
+	_, err := w.outsider().PruneUnscheduled(t.Context(), retention.Each(0), everyGroup)
 	require.NoError(t, err)
 	require.Zero(t, w.packs("prod"))
 }
