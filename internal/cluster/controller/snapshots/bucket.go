@@ -19,12 +19,12 @@ func (r *runner) inventory(at location) *inventory.Client {
 	return r.Access.Inventory(at.namespace, at.class)
 }
 
-// locationsInUse returns the bucket locations for which a pod currently has an annotated volume, or to which
+// locationsInUse returns the bucket locations for which a pod currently has a volume or a claim, or to which
 // another site may have added snapshots of an active volume.
 func locationsInUse(s *rules.State) map[location]bool {
 	locations := map[location]bool{}
 	for _, o := range s.Volumes {
-		if a := volume.ActivityOf(o); a.Fenced && !a.Is(volume.Inactive) &&
+		if a := volume.ActivityOf(o); (a.Fenced && !a.Is(volume.Inactive) || o.Spec.Claim != "" && s.InUse(o)) &&
 			s.Classes[o.Spec.Class].Bucket.URL != "" && o.DeletionTimestamp == nil {
 			locations[location{o.Namespace, o.Spec.Class}] = true
 		}

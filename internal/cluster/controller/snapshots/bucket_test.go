@@ -4,9 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/volume"
 )
 
 func TestASnapshotThatEtcdHasRolledBackFindsItsGroup(t *testing.T) {
@@ -31,4 +34,13 @@ func TestASnapshotThatEtcdHasRolledBackFindsItsGroup(t *testing.T) {
 			require.Equal(t, want, w.snapshot(name).Status.Phase)
 		})
 	}
+}
+
+func TestAClaimInUseListsTheSnapshotsOfItsBucket(t *testing.T) {
+	o := volume.NewObject("shop", "pvc-a", shop.class, 1<<30, 1)
+	o.Spec.Claim, o.Status.OwnerUID = "a", "uid"
+	classes, volumes := newWorld(t).State().Classes, []*v1alpha1.VolumeObject{o}
+	require.Empty(t, locationsInUse(&rules.State{Classes: classes, Volumes: volumes}))
+	require.Equal(t, map[location]bool{shop: true}, locationsInUse(&rules.State{Classes: classes, Volumes: volumes,
+		Pods: []*corev1.Pod{{Namespace: "shop", Name: "db-0", UID: "uid"}}}))
 }
