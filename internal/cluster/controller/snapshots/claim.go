@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -149,6 +151,27 @@ func (p *pods) chooseClients(o *v1alpha1.VolumeObject, v group.Volume) (chosen [
 	}
 	p.replicas[v.Name] = replicaAddress{o.Status.OwnerNode, o.Name}
 	return chosen, nil
+}
+
+// withClients returns the pods in which the hooks of a resumed Snapshot have run: the owners, and the
+// selected clients of the volumes that a keeper owns.
+func (p *pods) withClients(owners []group.Pod, s v1alpha1.SnapshotSpec) (all []group.Pod) {
+	selector, _ := metav1.LabelSelectorAsSelector(cmp.Or(s.Selector, &metav1.LabelSelector{})) // take has validated it
+	unselected := func(d group.Pod) bool { return !selector.Matches(labels.Set(p.byName[d.Name].Labels)) }
+	for _, owner := range owners {
+		if owner.Name != "" {
+			all = mergePods(all, []group.Pod{owner})
+		}
+		for _, v := range owner.Volumes {
+			for _, o := range p.volumes {
+				if o.ID() == string(v.ID) && o.KeeperOwned() {
+					clients, _ := p.chooseClients(o, v) // none may be running
+					all = mergePods(all, slices.DeleteFunc(clients, unselected))
+				}
+			}
+		}
+	}
+	return all
 }
 
 // checkIdle returns an error unless the volumes that were frozen without a hold have had no pod since they

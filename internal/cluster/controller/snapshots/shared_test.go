@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -13,6 +14,8 @@ import (
 	"github.com/remora-storage/remora/internal/snapshotapi"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/tiering/group"
+	"github.com/remora-storage/remora/tiering/inventory"
+	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/volume/volumetest"
 )
@@ -87,4 +90,32 @@ func TestHooksRunOnlyInRunningClients(t *testing.T) {
 	chosen, _, err := p.choose(t.Context(), v1alpha1.SnapshotSpec{Claim: "www", Hooks: hooks})
 	require.NoError(t, err)
 	require.Equal(t, map[string]int{"a": 1, "c": 0}, volumeCounts(chosen))
+}
+
+func TestTheAfterHooksOfAnInterruptedSnapshotRunInTheClients(t *testing.T) {
+	p := sharedPods(t)
+	p.byName["b"].Labels = map[string]string{"app": "web"}
+	member := inventory.Member{Volume: "www", ID: pack.Volume(p.State().Volumes[0].ID())}
+	resumed := []group.Pod{p.ownerOf(member, shop.class)}
+	require.Equal(t, map[string]int{"a": 1, "b": 1, "c": 1}, volumeCounts(p.withClients(resumed, v1alpha1.SnapshotSpec{Claim: "www"})))
+	selector := &metav1.LabelSelector{MatchLabels: p.byName["b"].Labels}
+	require.Equal(t, map[string]int{"b": 1}, volumeCounts(p.withClients(resumed, v1alpha1.SnapshotSpec{Selector: selector})))
+}
+
+func TestDeletingTheObjectCancelsAnUpload(t *testing.T) {
+	for name, cause := range map[string]error{"deleted": errSnapshotDeleted, "controller stops": context.Canceled} {
+		p, canceled := sharedPods(t), false
+		p.Access.CallSidecar = func(ctx context.Context, _, _ string, r snapshotapi.Request) (snapshotapi.Reply, error) {
+			canceled = canceled || r.Op == snapshotapi.Cancel
+			return snapshotapi.Reply{}, ctx.Err()
+		}
+		o := &v1alpha1.Snapshot{Namespace: "shop", Name: "first", Status: v1alpha1.SnapshotStatus{
+			Phase: v1alpha1.SnapshotUploading, Class: shop.class,
+			Volumes: []v1alpha1.SnapshotVolume{{Name: "www", ID: p.State().Volumes[0].ID(), Node: "n2", Time: metav1.Now()}}}}
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(cause)
+		err := p.store(ctx, o, p.resume(ctx, o))
+		require.Equal(t, name == "deleted", canceled, name)
+		require.Equal(t, canceled, err == nil, "%s: %v", name, err)
+	}
 }

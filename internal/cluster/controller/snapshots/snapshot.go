@@ -102,8 +102,9 @@ func (r *runner) advance(ctx context.Context, cached *v1alpha1.Snapshot) (err er
 	case finished(o):
 		return r.delete(ctx, o)
 	case o.Status.Phase == v1alpha1.SnapshotTaking:
-		return r.fail(ctx, o, errors.Join(errors.New("the controller was interrupted while taking the snapshot"),
-			r.resume(ctx, o).RunAfter(ctx)))
+		g := r.resume(ctx, o)
+		g.Pods = r.podsOf(o.Namespace).withClients(g.Pods, o.Spec)
+		return r.fail(ctx, o, errors.Join(errors.New("the controller was interrupted while taking the snapshot"), g.RunAfter(ctx)))
 	case o.Status.Phase == v1alpha1.SnapshotUploading:
 		return r.store(ctx, o, r.resume(ctx, o))
 	case datasource.IsBeingListed(o):
@@ -240,8 +241,11 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 	}
 	switch {
 	case err == nil:
+	case ctx.Err() != nil && r.isGone(ctx, o): // no group would list what the volumes go on to upload
+		g.Discard(ctx)
+		return nil
 	case ctx.Err() != nil && !deleteRequested(o):
-		return err // the next worker resumes if the object still exists
+		return err // the next worker resumes
 	default:
 		if cleanup := g.TryDiscard(ctx); cleanup != nil {
 			return r.deferDeletion(ctx, o, cleanup)
@@ -263,6 +267,18 @@ func (r *runner) store(ctx context.Context, o *v1alpha1.Snapshot, g *group.Snaps
 		return r.pruneByClass(ctx, o)
 	}
 	return r.prune(ctx, o)
+}
+
+// isGone reports whether the deletion of a Snapshot's object has canceled ctx.
+func (r *runner) isGone(ctx context.Context, o *v1alpha1.Snapshot) bool {
+	if !errors.Is(context.Cause(ctx), errSnapshotDeleted) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
+	defer cancel()
+	var now v1alpha1.Snapshot
+	err := r.Live.Get(ctx, client.ObjectKeyFromObject(o), &now)
+	return apierrors.IsNotFound(err) || err == nil && now.UID != o.UID
 }
 
 func (r *runner) groupOf(ctx context.Context, o *v1alpha1.Snapshot, in *pods) *group.Snapshot {
