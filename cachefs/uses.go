@@ -89,6 +89,8 @@ func (fs *FS) HasApplicationLocks(cl *Client) bool {
 	return cl.locks > cl.uses
 }
 
+func (u Use) followsMappable() bool { return u == UseMapped || u == UseOverwritten }
+
 func countUses(locks []Lock) (n int) {
 	for i := range locks {
 		if locks[i].Use() != 0 {
@@ -99,12 +101,13 @@ func countUses(locks []Lock) (n int) {
 }
 
 // exceedsLimits reports whether a client may not replace some of its locks on one file with others. It may always
-// release some, and always be overwritten, which at most doubles its uses.
+// release some. A mappable handle may always become mapped, or else overwritten, which at most doubles the uses:
+// a refusal would come after mmap has succeeded, and lose the stores.
 func (cl *Client) exceedsLimits(was, next []Lock) bool {
 	uses := countUses(next)
 	moreUses := uses - countUses(was)
 	moreLocks := len(next) - len(was) - moreUses
-	if moreUses > 0 && next[len(next)-1].Use() != UseOverwritten && (uses > 2*maxFileLocks || cl.uses+moreUses > maxClientUses) {
+	if moreUses > 0 && !next[len(next)-1].Use().followsMappable() && (uses > 2*maxFileLocks || cl.uses+moreUses > maxClientUses) {
 		return true
 	}
 	return moreLocks > 0 && (len(next)-uses > maxFileLocks || cl.locks-cl.uses+moreLocks > maxClientLocks)

@@ -83,11 +83,15 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (w
 	q.Offset, q.Data = in.Offset, data
 	r.inodes.applied(q.Ino, in.Offset+uint64(len(data)))
 	if err := r.w.s.remote.dirLocks.admit(); err != nil && !r.w.resent { // a resent write may have taken effect
-		return 0, r.w.status(err)
+		status := r.w.status(err)
+		if in.WriteFlags&writeCache != 0 {
+			r.loseWriteback(q.Ino, syscall.Errno(status))
+		}
+		return 0, status
 	}
 	if in.WriteFlags&writeCache != 0 {
 		if in.Fh&unmappable != 0 {
-			r.w.s.remote.lostWrites.Store(in.NodeId, syscall.EBUSY)
+			r.loseWriteback(q.Ino, syscall.EBUSY)
 			return 0, fuse.EBUSY
 		}
 		q.Flags = remote.WriteStored
@@ -129,10 +133,15 @@ func (r remoteWorker) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (w
 	if behind.report(from, &reply); q.Flags&remote.WriteStored != 0 && reply.Errno == 0 {
 		r.w.s.remote.pages.stored(q.Ino)
 	} else if q.Flags&remote.WriteStored != 0 {
-		r.w.s.remote.lostWrites.Store(in.NodeId, syscall.Errno(reply.Errno))
-		r.w.s.lostWriteback.Store(q.Ino, true)
+		r.loseWriteback(q.Ino, syscall.Errno(reply.Errno))
 	}
 	return uint32(reply.Value), status
+}
+
+// loseWriteback makes fsync and syncfs report that the kernel has dropped a mapped page of a file.
+func (r remoteWorker) loseWriteback(ino meta.Ino, cause syscall.Errno) {
+	r.w.s.remote.lostWrites.Store(uint64(ino), cause)
+	r.w.s.lostWriteback.Store(ino, true)
 }
 
 // removeCapabilities does for a write that bypasses the page cache what the kernel does before any other.

@@ -130,6 +130,15 @@ func TestFloodOfLocks(t *testing.T) {
 	})
 }
 
+func TestStoresAreSavedAtTheLimitOfUses(t *testing.T) {
+	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
+		for handle := uint64(1); a.do(useRequest(file, cachefs.UseMappable, handle)).Errno == 0; handle++ {
+			require.Less(t, handle, uint64(1<<14))
+		}
+		require.NoError(t, a.do(write(file, WriteStored, 0, 1)).Err())
+	})
+}
+
 // A client writes behind only within the space that the owner has granted.
 func TestSyncWritesGrantNoSpace(t *testing.T) {
 	withTwoPods(t, func(t *testing.T, a, _ *pod, file meta.Ino) {
