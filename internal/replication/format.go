@@ -11,6 +11,7 @@ import (
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/replication/local"
 	"github.com/remora-storage/remora/telemetry"
 )
@@ -163,7 +164,7 @@ func (g *Group) Convert() (moved store.Moved, err error) {
 		}
 		return nil
 	})
-	if local.IsNoSpace(err) {
+	if disk.IsNoSpace(err) {
 		err = nil
 	}
 	return moved, err

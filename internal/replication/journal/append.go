@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"github.com/remora-storage/remora/disk"
 )
 
 // copyBytes is the size of the largest frame that is copied into one buffer and written with one
@@ -117,7 +119,7 @@ func (j *Journal) activate() error {
 	// Stop appending to j.cur. Once either header copy is written, recovery ignores later frames in
 	// j.cur, even if writing the other copy fails with ENOSPC.
 	j.activating = true
-	if err := writeHeaders(s.file, h.page(), j.o.SegmentBytes); isNoSpace(err) {
+	if err := writeHeaders(s.file, h.page(), j.o.SegmentBytes); disk.IsNoSpace(err) {
 		return fmt.Errorf("%w: activate %s: %w", ErrNoSpace, s.name, err)
 	} else if err != nil {
 		return j.failLocked("activate", s.name, err)
@@ -188,7 +190,7 @@ func (j *Journal) writeAt(p []byte, off int64) error {
 	}
 	n, err := j.cur.file.WriteAt(p, off)
 	j.cur.written = max(j.cur.written, off+int64(n))
-	if isNoSpace(err) {
+	if disk.IsNoSpace(err) {
 		if to := j.cur.base + LSN(off) + LSN(n); to > j.end {
 			j.torn = to
 		}

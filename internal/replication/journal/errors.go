@@ -3,6 +3,9 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"syscall"
+
+	"github.com/remora-storage/remora/disk"
 )
 
 // ErrNoSpace means that the disk or quota has no free space for the next segment or, on a
@@ -26,7 +29,13 @@ func (e *FailedError) Error() string {
 	return fmt.Sprintf("journal: %s %s: %v; the journal is stopped", e.Op, e.File, e.Err)
 }
 
-func (e *FailedError) Unwrap() error { return e.Err }
+// Unwrap returns the cause, but EIO for a full disk, because callers retry ENOSPC.
+func (e *FailedError) Unwrap() error {
+	if disk.IsNoSpace(e.Err) {
+		return syscall.EIO
+	}
+	return e.Err
+}
 
 // DamageError reports corruption: bytes that are known to have been synced fail verification. The
 // affected replicas must no longer vote or serve data.

@@ -2,12 +2,15 @@ package journal
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/internal/faultfs"
 )
 
 // TestFailureIsFinal checks that after one failed disk operation every call returns the same error.
@@ -50,6 +53,16 @@ func TestFailureIsFinal(t *testing.T) {
 			require.Same(t, failed, j.Close())
 		})
 	}
+}
+
+func TestAFailedSyncDoesNotLookLikeAFullDisk(t *testing.T) {
+	fs, j := faultJournal(t, rand.New(rand.NewPCG(1, 2)))
+	appendRecord(t, j, 1, 100)
+	fs.Watch(&faultfs.Hooks{Before: func(*faultfs.Op) error { return syscall.ENOSPC }})
+	_, err := j.Sync()
+	require.ErrorAs(t, err, new(*FailedError))
+	require.ErrorIs(t, err, syscall.EIO)
+	require.NotErrorIs(t, err, syscall.ENOSPC, "callers would retry forever")
 }
 
 // TestNoSpace checks that a full disk rejects only the frames that need a new segment.

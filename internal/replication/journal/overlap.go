@@ -59,7 +59,7 @@ func (b Batch) Write() {
 // Batch.Write once.
 func (j *Journal) EndBatch() (Batch, error) {
 	b, err := j.endBatch()
-	if err = j.cleanUpNoSpace(err); isNoSpace(err) {
+	if err = j.cleanUpNoSpace(err); disk.IsNoSpace(err) {
 		err = nil // the batch is complete without the repetitions
 	}
 	return b, err

@@ -2,7 +2,6 @@ package journal
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -117,7 +116,7 @@ func (j *Journal) reuseFree(name string) (vfs.File, error) {
 // noSpaceOr wraps a disk-full error, which left the log unchanged, in ErrNoSpace. Any other error
 // marks the journal as failed.
 func (j *Journal) noSpaceOr(op, file string, err error) error {
-	if isNoSpace(err) {
+	if disk.IsNoSpace(err) {
 		return fmt.Errorf("%w: %s %s: %w", ErrNoSpace, op, file, err)
 	}
 	return j.fail(op, file, err)
@@ -141,8 +140,8 @@ func (j *Journal) create(seq uint64) (vfs.File, error) {
 	}
 	if err != nil {
 		f.Close()
-		if isNoSpace(err) {
-			if rerr := j.o.FS.Remove(j.o.path(name)); rerr != nil && !isNoSpace(rerr) {
+		if disk.IsNoSpace(err) {
+			if rerr := j.o.FS.Remove(j.o.path(name)); rerr != nil && !disk.IsNoSpace(rerr) {
 				return nil, j.fail("prepare", name, rerr)
 			}
 		}
@@ -181,7 +180,7 @@ func (j *Journal) Release(below LSN) error {
 		if s == nil || err != nil {
 			return err
 		}
-		if err := j.retire(s.seq); isNoSpace(err) {
+		if err := j.retire(s.seq); disk.IsNoSpace(err) {
 			j.mu.Lock()
 			j.segs = slices.Insert(j.segs, 0, s)
 			j.mu.Unlock()
@@ -223,7 +222,7 @@ func (j *Journal) retire(seq uint64) error {
 	keep := len(j.free) < j.o.MaxFree && j.o.isWhole(info)
 	if keep {
 		err = j.o.FS.Rename(j.o.path(from), j.o.path(to))
-		keep = !isNoSpace(err) // on a full btrfs, rename fails but unlink still works
+		keep = !disk.IsNoSpace(err) // on a full btrfs, rename fails but unlink still works
 	}
 	if !keep {
 		err = j.o.FS.Remove(j.o.path(from))
@@ -240,10 +239,6 @@ func (j *Journal) retire(seq uint64) error {
 	}
 	return nil
 }
-
-// isNoSpace reports whether err is a recoverable disk-full error. A *FailedError is never
-// recoverable, whatever its cause.
-func isNoSpace(err error) bool { return disk.IsNoSpace(err) && !errors.As(err, new(*FailedError)) }
 
 func syncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)

@@ -3,6 +3,8 @@ package journal
 import (
 	"errors"
 	"fmt"
+
+	"github.com/remora-storage/remora/disk"
 )
 
 // cleanUpNoSpace returns err. If err is ErrNoSpace, it first tries to zero the partial write after
@@ -33,7 +35,7 @@ func (j *Journal) zeroTorn() error {
 	}
 	// No concurrent write is possible, because ensureSpace blocks appends while j.torn is set.
 	err = zeroRange(s.file, int64(from-s.base), int64(to-s.base))
-	if isNoSpace(err) {
+	if disk.IsNoSpace(err) {
 		return fmt.Errorf("%w: erase the torn tail of %s: %w", ErrNoSpace, s.name, err)
 	}
 	if err == nil {

@@ -9,14 +9,17 @@ package local
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/failstop"
 	"github.com/remora-storage/remora/internal/replication/members"
 )
@@ -91,6 +94,9 @@ func (r *Replica) Err() error {
 
 // SetFailed records and logs the replica's first failure. Later failures are ignored.
 func (r *Replica) SetFailed(err error) {
+	if disk.IsNoSpace(err) { // callers would retry forever
+		err = fmt.Errorf("%s: %w", err.Error(), syscall.EIO)
+	}
 	if r.failure.CompareAndSwap(nil, &err) {
 		r.Logger.Error("replica stopped", "replica", Name(r.ID), "err", err)
 		if r.Peers.Failed != nil {

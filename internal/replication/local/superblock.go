@@ -1,7 +1,6 @@
 package local
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -35,17 +34,11 @@ const fullRetryDelay = 20 * time.Millisecond
 // stops. The previously saved data stays valid in the meantime.
 func (r *Replica) RetryWhileFull(save func() error) error {
 	for {
-		if err := save(); !IsNoSpace(err) || r.Stopped() {
+		if err := save(); !disk.IsNoSpace(err) || r.Stopped() {
 			return err
 		}
 		time.Sleep(fullRetryDelay)
 	}
-}
-
-// IsNoSpace reports whether err is a retryable full-disk error. A failed journal is never
-// retryable, even if a full disk caused the failure.
-func IsNoSpace(err error) bool {
-	return disk.IsNoSpace(err) && !errors.As(err, new(*journal.FailedError))
 }
 
 // EncodeState converts Raft state to the form that the superblock stores.

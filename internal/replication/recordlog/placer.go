@@ -8,6 +8,7 @@ import (
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/cachefs/store"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/replication/journal"
 	"github.com/remora-storage/remora/internal/replication/local"
 	"github.com/remora-storage/remora/internal/replication/recovery"
@@ -81,7 +82,7 @@ func (p *placer) place(it *Item) (inFrame []journal.Placement, err error) {
 		// Set the flag after Place, or a concurrent sync could clear it without covering the
 		// content. It must also be set before the frame is appended.
 		p.unsynced.Store(true)
-		if local.IsNoSpace(err) {
+		if disk.IsNoSpace(err) {
 			return nil, noSpace(err)
 		}
 		if err != nil {

@@ -8,9 +8,9 @@ import (
 	"syscall"
 
 	"github.com/remora-storage/remora/cachefs/record"
+	"github.com/remora-storage/remora/disk"
 	"github.com/remora-storage/remora/internal/replication/consensus"
 	"github.com/remora-storage/remora/internal/replication/journal"
-	"github.com/remora-storage/remora/internal/replication/local"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -40,7 +40,7 @@ func (w *writer) write(writes []consensus.Write) (again bool) {
 	for i := range writes {
 		since, before := telemetry.Now(), l.cfg.Journal.End()
 		err := w.batch.write(l, &writes[i])
-		if local.IsNoSpace(err) { // retried at the next tick
+		if disk.IsNoSpace(err) { // retried at the next tick
 			w.backlog, w.noSpace = slices.Clone(writes[i:]), noSpace(err)
 			l.Owner.wakeAll()
 			return again
