@@ -61,8 +61,8 @@ This requires root, /dev/fuse and a loop device.`,
 	}
 	f := c.Flags()
 	f.StringVarP(&output, "output", "o", "text", "output `FORMAT`: text or json")
-	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` that contains the key files, as DIR/<tenant>/<volume>.key or "+
-		"DIR/<volume>.key (default: the keys in the dev directory)")
+	f.StringVar(&cfg.KeyDir, "keys", "", "`DIR` that contains the key files, as <volume>.key or <volume>@<ID>.key, in "+
+		"DIR/<tenant> or DIR (default: the keys in the dev directory)")
 	f.IntVar(&cfg.MaxFindings, "max", 0,
 		"maximum number of findings to print per replica; further findings are only counted (default 1000)")
 	f.BoolVarP(&verbose, "verbose", "v", false, "also print informational notes and replica statistics")

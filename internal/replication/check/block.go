@@ -28,7 +28,7 @@ func (r *replicaCheck) fileSystem(ctx context.Context) error {
 	case err == nil:
 		r.note(r.path, what, fsType, "clean after journal replay")
 	case errors.As(err, new(*store.AbsentError)):
-		r.note(r.path, what, fsType, "not checked: this replica does not have all blocks locally")
+		r.note(r.path, what, fsType, notChecked+"this replica does not have all blocks locally")
 	case block.Is(err, block.Damaged):
 		r.find(r.path, what, fsType, "corrupt (see docs/use/block.md for how to repair it): %v", err)
 	default:

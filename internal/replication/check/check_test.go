@@ -1,6 +1,7 @@
 package check_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"flag"
@@ -116,6 +117,17 @@ func write(t testing.TB, fs disk.FS, path string, b []byte) {
 	_, err = f.Write(b)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
+}
+
+func TestARecoveredKeyPrecedesThatOfALaterVolume(t *testing.T) {
+	s := makeSpecimen(t, rand.New(rand.NewPCG(1, 1)), true)
+	for seed := uint64(2); s.h.Key() == nil; seed++ {
+		s = makeSpecimen(t, rand.New(rand.NewPCG(seed, 1)), true)
+	}
+	id := run(t, s.fs, s.h.Root()).Replicas[0].VolumeUID
+	require.NoError(t, s.fs.Rename("keys/v.key", "keys/v@"+id+".key"))
+	write(t, s.fs, "keys/v.key", bytes.Repeat([]byte("ab"), 32))
+	requireClean(t, s.fs, s.h.Root())
 }
 
 // TestCleanHistories checks that a disk written by Remora has no findings, wherever a crash

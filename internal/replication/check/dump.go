@@ -235,7 +235,7 @@ func (d *dumper) replica(ctx context.Context, id diskdir.ID) error {
 	}
 	d.print("# replica %v of volume %s (%s), group %v", id, r.state.Volume, r.state.VolumeUID, r.state.Group)
 	var keyErr error
-	if r.keys, keyErr = d.keys(r.state.Volume, path); keyErr != nil {
+	if r.keys, keyErr = d.keys(r.state.Volume, r.state.VolumeUID, path); keyErr != nil {
 		d.print("# no key: %s", oneLine(keyErr.Error()))
 	} else if err := r.open(ctx); err != nil { // the metadata holds the salts of earlier incarnations
 		return d.stop(path, err)

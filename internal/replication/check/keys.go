@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/remora-storage/remora/cachefs/seal"
@@ -13,10 +14,11 @@ import (
 )
 
 // keys returns the keys that decrypt a volume's replica, or nil if the replica is not encrypted. It
-// returns an error if a required key file is missing or invalid.
-func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
+// returns an error if a required key file is missing or invalid. It prefers the file that remora key
+// recover writes, whose name has the ID, because a later volume may have the same name.
+func (d *diskCheck) keys(volume, id, replicaPath string) (*seal.Keys, error) {
 	var looked []string
-	for _, path := range d.keyFiles(volume) {
+	for _, path := range slices.Concat(d.keyFiles(volume+"@"+id), d.keyFiles(volume)) {
 		b, err := d.readFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			looked = append(looked, path)
@@ -34,7 +36,7 @@ func (d *diskCheck) keys(volume, replicaPath string) (*seal.Keys, error) {
 	encrypted, err := d.encrypted(filepath.Join(replicaPath, "meta"))
 	if err == nil && encrypted {
 		err = fmt.Errorf("the replica is encrypted, but there is no key file; looked for %s: "+
-			"pass the key directory with --keys", strings.Join(looked, " and "))
+			"pass the key directory with --keys", strings.Join(looked, ", "))
 	}
 	return nil, err
 }

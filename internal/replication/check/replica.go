@@ -69,14 +69,14 @@ func (r *replicaCheck) run(ctx context.Context, id diskdir.ID) (err error) {
 		return nil
 	}
 	if r.state.GroupState.Installing {
-		r.note(r.path, "replica", "", "not checked: a state transfer from a peer is in progress")
+		r.note(r.path, "replica", "", notChecked+"a state transfer from a peer is in progress")
 		return nil
 	}
 	if !r.files() {
 		return nil
 	}
 	replay := r.journal()
-	if r.keys, err = r.disk.keys(r.state.Volume, r.path); err != nil {
+	if r.keys, err = r.disk.keys(r.state.Volume, r.state.VolumeUID, r.path); err != nil {
 		r.find(r.path, "key", "", "%v: metadata and arena were not checked", err)
 		return nil
 	}

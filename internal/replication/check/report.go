@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/remora-storage/remora/cachefs/diskdir"
@@ -55,9 +56,16 @@ type Report struct {
 // Bad reports whether the check found a problem.
 func (r *Report) Bad() bool { return len(r.Findings) > 0 }
 
+// notChecked starts a note about data that a check has skipped.
+const notChecked = "not checked: "
+
 // Summary returns the last line of the check's output.
 func (r *Report) Summary() string {
-	return fmt.Sprintf("checked %s: %s", count(len(r.Replicas), "replica"), count(len(r.Findings)+r.Omitted, "finding"))
+	summary := fmt.Sprintf("checked %s: %s", count(len(r.Replicas), "replica"), count(len(r.Findings)+r.Omitted, "finding"))
+	if slices.ContainsFunc(r.Notes, func(n Finding) bool { return strings.HasPrefix(n.Means, notChecked) }) {
+		summary += "; some data could not be checked, see --verbose"
+	}
+	return summary
 }
 
 func count(n int, noun string) string {
