@@ -78,10 +78,6 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	switch m {
 	case Node:
 		node(&c, cfg, pod, at)
-		if slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" }) ||
-			slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Restores }) {
-			awaitRestore(&c, at)
-		}
 		if spec.UserNamespace(pod) {
 			c.VolumeMounts = append(c.VolumeMounts, idMappedMounts(s)...)
 		}
@@ -90,6 +86,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 		c.VolumeMounts = append(c.VolumeMounts, cfg.kubeletMounts()...)
 	case Dev:
 		dev(&c)
+	}
+	if m != Dev && mayStartSlowly(s) {
+		awaitSlowStart(&c, at)
 	}
 	return c
 }
@@ -231,10 +230,16 @@ func startupProbe(probeTarget string) *corev1.Probe {
 	return &p
 }
 
-// awaitRestore replaces the postStart hook with a startup probe that waits up to a week. A restore
-// can take hours, and while a hook runs, the kubelet neither serves the container's logs nor
-// deletes the pod.
-func awaitRestore(c *corev1.Container, at statusAddress) {
+// mayStartSlowly reports whether a volume may need hours before it is mounted: for a restore, or for the
+// check or the manual repair of a block-backed volume, during which the sidecar must keep serving the disk.
+func mayStartSlowly(s spec.Spec) bool {
+	return slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.Bucket.From != "" || v.FSType != "" }) ||
+		slices.ContainsFunc(s.Provisioned, func(p spec.Provisioned) bool { return p.Restores })
+}
+
+// awaitSlowStart replaces the postStart hook with a startup probe that waits for hours. While a hook
+// runs, the kubelet neither serves the container's logs nor deletes the pod.
+func awaitSlowStart(c *corev1.Container, at statusAddress) {
 	c.Lifecycle, c.StartupProbe = nil, startupProbe(at.probe)
 	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probePollSeconds
 }

@@ -3,6 +3,8 @@
 package kube
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -70,4 +72,42 @@ func TestBlockStorageClass(t *testing.T) {
 	inShell("mkdir /data/tree; for i in $(seq 500); do echo $i >/data/tree/$i; done")
 	s.kubectl("delete", "pod", "build-0")
 	require.Equal(t, "125250", strings.TrimSpace(inShell("cat /data/tree/* | awk '{sum += $1} END {print sum}'")))
+}
+
+// TestBlockRepair checks that the sidecar keeps serving a corrupt disk, so that it can be repaired on the node.
+func TestBlockRepair(t *testing.T) {
+	for name, manifest := range map[string]string{
+		"annotated": withFS(statefulSet("db", 1, idleContainer()), "ext4", "1Gi"),
+		"claim":     claimedStatefulSet("db", "remora-block", "1Gi", idleContainer()),
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSpace(t)
+			s.apply(manifest)
+			p := s.ready("db-0")
+			s.kubectl("exec", "db-0", "-c", "app", "--", "sh", "-ec", "echo mine >/data/file; sync")
+			// While the file system is mounted, the kernel would rewrite its superblock, but not its root directory.
+			s.nodeShell(p.Spec.NodeName, fmt.Sprintf(`set -e
+				mount=$(awk '$3 == "ext4" && $1 ~ /loop/ && $2 ~ /%s/ {print $1, $2; exit}' /proc/mounts)
+				fsfreeze -f ${mount#* }; fsfreeze -u ${mount#* }
+				debugfs -w -R 'sif <8> mode 0' ${mount%% *}; blockdev --flushbufs ${mount%% *}`, p.UID))
+			s.kubectl("delete", "pod", "db-0")
+
+			var disk []string
+			s.until("the advice to repair the disk", func() bool {
+				logs, _ := s.tryLogs("db-0", "remora")
+				disk = regexp.MustCompile("run `e2fsck -f ([^`]+)`").FindStringSubmatch(logs)
+				return disk != nil
+			})
+			s.until("the kubelet's report", func() bool {
+				out, _ := s.try("get", "events")
+				return strings.Contains(out, "is Damaged")
+			})
+			p = s.pod("db-0")
+			s.nodeShell(p.Spec.NodeName, "timeout 120 e2fsck -fy "+disk[1]+" || [ $? = 1 ]")
+			require.Zero(t, restarts(s.pod("db-0"), "remora"))
+			s.kubectl("delete", "pod", "db-0")
+			s.ready("db-0")
+			require.Contains(t, s.kubectl("exec", "db-0", "-c", "app", "--", "cat", "/data/file"), "mine")
+		})
+	}
 }

@@ -190,6 +190,6 @@ func (l claimLookup) bound(ctx context.Context, claim *corev1.PersistentVolumeCl
 	}
 	c.shared = nameIfShared(claim, o.Shared())
 	c.volume, c.Class, c.Replicas = o, o.Spec.Class, max(o.Spec.Replicas, o.Status.Replicas, 1)
-	c.Restores = o.Spec.From != "" && o.Status.Phase == v1alpha1.VolumePending
+	c.Restores = o.Spec.From != "" && o.Status.Phase == v1alpha1.VolumePending || o.Status.FSType != ""
 	return c, nil
 }

@@ -178,8 +178,9 @@ type Provisioned struct {
 	// Class is the VolumeClass. It is empty if the claim does not exist yet or has no StorageClass
 	// yet, so that it may turn out to belong to another driver.
 	Class string `json:"class,omitempty"`
-	// Restores is true if the first mount may have to wait for a restore. It is also true for a raw device,
-	// which needs the same startup probe: a container that started too early would find it empty.
+	// Restores is true if the first mount may have to wait for a restore. It is also true for what needs the
+	// same startup probe: a formatted disk, which may need a repair, and a raw device, which a container that
+	// started too early would find empty.
 	Restores bool `json:"restores,omitempty"`
 	// Replicas is the number of replicas, or zero if that is unknown.
 	Replicas int `json:"-"`
