@@ -188,6 +188,11 @@ func (c *Class) setEngine(s v1alpha1.VolumeClassSpec) (ps []Problem) {
 	default:
 		return []Problem{{Key: "spec.engine", Value: string(s.Engine), HasValue: true, What: "is unknown", Allowed: `"replicated", "local"`, Fix: `use "replicated", or omit the field`}}
 	}
+	if c.Replicas > 1 {
+		ps = append(ps, Problem{Key: "spec.replicas", Value: strconv.Itoa(c.Replicas), HasValue: true,
+			What: "is not supported by the local engine, which keeps one copy", Allowed: "1",
+			Fix: "omit replicas and witness, or omit engine"})
+	}
 	if s.Sealing == v1alpha1.SealingOn {
 		ps = append(ps, Problem{Key: "spec.sealing", Value: string(s.Sealing), HasValue: true,
 			What: "is not supported by the local engine", Allowed: `"off"`, Fix: `use "off", or omit the field`})

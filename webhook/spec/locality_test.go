@@ -36,3 +36,12 @@ func TestBadLocality(t *testing.T) {
 	require.Len(t, problems, 1)
 	require.Equal(t, "remove it", problems[0].Fix)
 }
+
+func TestEngineLocalHasOneReplica(t *testing.T) {
+	for _, s := range []v1alpha1.VolumeClassSpec{{Replicas: new(3)}, {Witness: new(true)}} {
+		s.Engine = v1alpha1.EngineLocal
+		_, problems := NewClass("own", s)
+		require.Len(t, problems, 1)
+		require.Equal(t, "spec.replicas", problems[0].Key)
+	}
+}
