@@ -72,6 +72,12 @@ func TestVerifyPrivileged(t *testing.T) {
 		require.NotEmpty(t, problems, name)
 		require.Contains(t, problems[0].String(), name)
 	}
+	twice := *made.DeepCopy()
+	for _, endpoint := range []string{"http://otel:4318", "http://other:4318"} {
+		c := &twice.Spec.InitContainers[0]
+		c.Env = append(c.Env, corev1.EnvVar{Name: "OTEL_EXPORTER_OTLP_ENDPOINT", Value: endpoint})
+		require.Equal(t, endpoint == "http://otel:4318", len(Verify(twice, s, Privileged, Config{OTLPEndpoint: "http://otel:4318"})) == 0)
+	}
 
 	upgraded := *made.DeepCopy()
 	upgraded.Spec.InitContainers[0].Image = "remora:2"

@@ -73,7 +73,9 @@ func (v *verifier) sidecar(want corev1.Container, cfg Config) {
 	// Only the administrator may choose where spans are exported, so exporter variables added by
 	// another webhook are rejected.
 	for _, h := range have.Env {
-		if strings.HasPrefix(h.Name, "OTEL_EXPORTER_") && !slices.ContainsFunc(want.Env, func(e corev1.EnvVar) bool { return h.Name == e.Name }) {
+		if strings.HasPrefix(h.Name, "OTEL_EXPORTER_") && !slices.ContainsFunc(want.Env, func(e corev1.EnvVar) bool {
+			return h.Name == e.Name && sameSource(h, e) // the later of two variables with one name applies
+		}) {
 			v.changed(key+".env", h.Name, "was added",
 				"only injected variables, which the administrator sets with --otlp-endpoint and --otlp-variable")
 		}
