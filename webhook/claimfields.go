@@ -43,7 +43,7 @@ func (w *work) checkClaims(t corev1.PodTemplateSpec, s spec.Spec) {
 	old := readStatus(t.Annotations)
 	users := map[string]string{} // maps claim names to pod volume names
 	for _, v := range s.Volumes {
-		if v.Replaces != spec.SourceClaim || v.SharedVolume != "" {
+		if v.Replaces != spec.SourceClaim {
 			continue
 		}
 		_, classNamed := t.Annotations[v.Name+"."+spec.Domain+"/"+spec.AttrClass]
@@ -53,6 +53,11 @@ func (w *work) checkClaims(t corev1.PodTemplateSpec, s spec.Spec) {
 			source = t.Spec.Volumes[i].VolumeSource
 		}
 		switch i := slices.Index(claims(w.node), v.Name); {
+		case v.SharedVolume != "":
+			if node := w.claimObjects[text(w.node, "metadata", "namespace")+"/"+v.SharedVolume]; node != nil {
+				c.path = "PersistentVolumeClaim/" + v.SharedVolume
+				c.document(node)
+			}
 		case i >= 0:
 			c.retention()
 			c.path, c.template = "spec."+claimTemplates+"["+v.Name+"]", true
@@ -213,7 +218,7 @@ func (c *claimCheck) fields(claim *corev1.PersistentVolumeClaim) {
 
 func (c *claimCheck) access(s *corev1.PersistentVolumeClaimSpec) {
 	for _, mode := range s.AccessModes {
-		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod {
+		if mode != corev1.ReadWriteOnce && mode != corev1.ReadWriteOncePod && c.volume.SharedVolume == "" {
 			c.refuse("spec.accessModes", string(mode), "is not supported: a Remora volume serves one pod at a time",
 				"ReadWriteOnce, ReadWriteOncePod", "use ReadWriteOnce")
 		}
@@ -278,7 +283,7 @@ func (c *claimCheck) classNames(s *corev1.PersistentVolumeClaimSpec) {
 
 func (c *claimCheck) metadata(claim *corev1.PersistentVolumeClaim) {
 	for _, key := range slices.Sorted(maps.Keys(claim.Annotations)) {
-		if spec.Ours(key) {
+		if spec.Ours(key) && !slices.Contains(c.devClaims, c.volume.Name) { // annotateClaims has translated them
 			c.report(false, c.path+".metadata.annotations["+key+"]", claim.Annotations[key], "has no effect on a claim",
 				"Remora's annotations on the pod", "remove it from the claim, and annotate the pod template")
 		}

@@ -74,6 +74,24 @@ func TestDevModeRejectsClaims(t *testing.T) {
 	}
 }
 
+func TestDevModeChecksSharedClaims(t *testing.T) {
+	const shared = "storageClassName: remora-shared, accessModes: [ReadWriteMany]"
+	inject := func(fields string) error {
+		_, err := Inject([]File{{"in", []byte(strings.Replace(claimsInput, "storageClassName: disks", fields, 1))}}, Options{Mode: Dev})
+		return err
+	}
+	require.NoError(t, inject(shared))
+	require.ErrorContains(t, inject(shared+", dataSource: {kind: PersistentVolumeClaim, name: a}"), "would start empty")
+	require.ErrorContains(t, inject(shared+", volumeMode: Block"), "spec.volumeMode")
+}
+
+func TestDevModeAppliesTheAnnotationsOfAClaim(t *testing.T) {
+	input := strings.Replace(claimsInput, "metadata: {name: web}, spec", `metadata: {name: web, annotations: {remora.dev/trace: "off"}}, spec`, 1)
+	out, err := Inject([]File{{"in", []byte(input)}}, Options{Mode: Dev})
+	require.NoError(t, err)
+	require.Regexp(t, `files.remora.dev/trace: .?off`, string(out.Files[0].Data))
+}
+
 func TestTheShippedBlockClassInDevMode(t *testing.T) {
 	input := strings.Replace(claimsInput, "storageClassName: remora, resources: {requests: {storage: 1Gi", "storageClassName: remora-block, resources: {requests: {storage: 1Gi", 1)
 	out, err := Inject([]File{{"in", []byte(input)}}, Options{Mode: Dev})
