@@ -20,10 +20,16 @@ func (j *job) readNeeds(ctx context.Context) (*needs.Set, error) {
 }
 
 // skipsCopy reports whether the classes switch without a copy. Cold data is always copied, because the
-// volumes would lose data if the administrator's copy were incomplete.
+// volumes would lose data if the administrator's copy were incomplete. A site with standbys leaves only a
+// bucket that is lost, because the other sites would see its lease expire there.
 func (j *job) skipsCopy(ctx context.Context) (bool, error) {
 	if !j.confirmed {
 		return false, nil
+	}
+	if refusal := j.checkStandbys(); refusal != nil {
+		if _, err := j.Access.Tenants(ctx, j.ref(j.from), bucket.Config{Patience: requestTimeout}); err == nil {
+			return false, refusal
+		}
 	}
 	set, err := j.readNeeds(ctx)
 	return !slices.ContainsFunc(set.Classes, func(need needs.Class) bool {

@@ -1,0 +1,38 @@
+package bucketmove
+
+import (
+	"context"
+	"testing"
+
+	groupv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumegroupsnapshot/v1"
+	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/internal/access"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
+	"github.com/remora-storage/remora/tiering/bucket"
+	"github.com/remora-storage/remora/volume"
+)
+
+func TestASiteWithStandbysLeavesOnlyALostBucket(t *testing.T) {
+	kinds := runtime.NewScheme()
+	add := runtime.NewSchemeBuilder(scheme.AddToScheme, v1alpha1.AddToScheme, snapv1.AddToScheme, groupv1.AddToScheme)
+	require.NoError(t, add.AddToScheme(kinds))
+	o := volume.NewObject("shop", "data", "dr", 1<<30, 1)
+	o.Status.Standby.Role = v1alpha1.SiteActive
+	var outage error
+	j := &job{classes: []string{"dr"}, confirmed: true, Live: fake.NewClientBuilder().WithScheme(kinds).Build(),
+		State:  func() *rules.State { return &rules.State{Volumes: []*v1alpha1.VolumeObject{o}} },
+		Access: &access.Client{ListTenants: func(context.Context, volume.BucketRef) ([]string, error) { return nil, outage }}}
+	_, err := j.skipsCopy(t.Context())
+	require.ErrorContains(t, err, "shop/data can have standbys")
+
+	outage = bucket.ErrUnavailable
+	skip, err := j.skipsCopy(t.Context())
+	require.NoError(t, err)
+	require.True(t, skip)
+}
