@@ -107,6 +107,8 @@ type Node struct {
 	// Disks lists the disks for new replicas. Free is the largest free space among them, and Disk is
 	// the fault of the data directory, which holds the node's own state in any case.
 	Disks []Disk `json:"disks,omitempty"`
+	// Unlisted is the data directory, if Disks omits it. Its existing replicas can still grow.
+	Unlisted *Disk `json:"unlisted,omitempty"`
 	// KeyService means that the plugin can read volume keys that a key service has wrapped.
 	KeyService bool `json:"keyService,omitempty"`
 	// Throttled has Process.Throttled of each sidecar for which it is notable, by the UID of its pod.

@@ -305,7 +305,7 @@ func (ad *admitter) check(ctx context.Context, namespace string, o *v1alpha1.Vol
 	case o != nil && !remote && volume.FinishingDiskChange(new(o.Volume()), ad.cfg.Node):
 		return refuse("ReplicaMoving", codes.Unavailable, "the replica of Volume %s on this node is finishing a move "+
 			"to another disk; the pod starts afterwards", o.Name)
-	case o == nil:
+	case o == nil, v.Size > o.Spec.Size && v.Class != o.Spec.Class: // a reserved class must not lend its maxSize
 		return ad.checkClass(ctx, v, namespace)
 	case v.Size > o.Spec.Size:
 		return ad.checkClass(ctx, v, "")

@@ -79,7 +79,7 @@ func (ad *admitter) limitGrowth(id podID, s *slot, want []spec.Volume) (granted 
 			continue
 		}
 		more := volume.OnDisk(size, o.Status.EvictAbove) - volume.OnDisk(o.Spec.Size, o.Status.EvictAbove)
-		if err := ad.disks.data.Check(dir, datadisk.Request{Bytes: more, Optional: true}, ad.disks.loads()); errors.Is(err, datadisk.ErrNoDisk) {
+		if err := ad.disks.data.CheckGrowth(dir, more, ad.disks.loads()); errors.Is(err, datadisk.ErrNoDisk) {
 			granted[i].Size, declined[i] = cmp.Or(spec.RequestedSize(o), o.Spec.Size), size
 			ad.events.podEvent(id, true, "NoSuitableDisk", fmt.Sprintf("Volume %s keeps its size of %s instead of growing to %s: %v; "+
 				"fix: request less, or raise the Helm value overcommit and restart the pod",

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -94,6 +96,17 @@ func TestNextPodTakesARaisedSize(t *testing.T) {
 
 	_, err = start("536870912")
 	require.ErrorContains(t, err, "a volume cannot shrink; allowed: 1Gi or more")
+}
+
+func TestAReservedClassGrowsNoVolumeOfAnotherNamespace(t *testing.T) {
+	r, gold := newRig(t, nil), v1alpha1.VolumeClassSpec{Replicas: new(1), Namespaces: []string{"shop"}}
+	r.api.put("/apis/remora.dev/v1alpha1/volumeclasses/gold", v1alpha1.VolumeClass{Spec: gold})
+	require.NoError(t, r.publishMount(r.api.pod("default", "db", "n1", []string{"data"}, nil), "data"))
+	p := r.api.pod("default", "db", "n1", []string{"data"}, func(p *corev1.Pod) {
+		args := p.Spec.InitContainers[0].Args
+		args[len(args)-1] = strings.NewReplacer("class=default", "class=gold", "1073741824", "2147483648").Replace(args[len(args)-1])
+	})
+	require.Equal(t, codes.PermissionDenied, status.Code(r.publishMount(p, "data")))
 }
 
 func TestPodOfAnotherClassIsReported(t *testing.T) {

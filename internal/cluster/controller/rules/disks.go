@@ -127,9 +127,17 @@ func lacksSpaceOn(d health.Disk, content, reservation int64) string {
 func (s *State) CheckGrowth(o *v1alpha1.VolumeObject, size int64) error {
 	more := onDisk(o, size) - onDisk(o, o.Spec.Size)
 	for _, m := range o.Status.Members {
-		if r := s.Nodes[m.Node].Report; r != nil && !m.Lost && !m.Witness && r.DiskOf(m.Disk).Uncommitted() < more {
+		r := s.Nodes[m.Node].Report
+		if r == nil || m.Lost || m.Witness {
+			continue
+		}
+		disk := r.DiskOf(m.Disk)
+		if r.Unlisted != nil && health.DiskID(m.Disk) == "" {
+			disk = *r.Unlisted
+		}
+		if disk.Uncommitted() < more {
 			return fmt.Errorf("size %s exceeds the overcommit ratio of the disk %s on node %s; fix: request less, or "+
-				"ask an administrator to free that disk or to raise the Helm value overcommit", v1alpha1.FormatSize(size), r.DiskOf(m.Disk).Path, m.Node)
+				"ask an administrator to free that disk or to raise the Helm value overcommit", v1alpha1.FormatSize(size), disk.Path, m.Node)
 		}
 	}
 	return nil

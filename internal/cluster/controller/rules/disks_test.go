@@ -109,6 +109,16 @@ func TestPlacementRespectsTheOvercommitRatio(t *testing.T) {
 	require.Equal(t, "n5", w.replacementOfN2())
 }
 
+func TestGrowthInAnUnlistedDataDirectory(t *testing.T) {
+	o := &v1alpha1.VolumeObject{Spec: v1alpha1.VolumeObjectSpec{Size: 1 << 30}}
+	o.Status.Members = []v1alpha1.Member{{Node: "n1", Disk: "disk-0"}}
+	s := State{Nodes: map[string]Node{"n1": {Report: &health.Node{
+		Disks:    []health.Disk{{ID: "0a1b2c3d", Path: "/mnt/a", Capacity: 1 << 40}},
+		Unlisted: &health.Disk{Path: "/data", Capacity: 2 << 30, Committed: 1 << 30}}}}}
+	require.NoError(t, s.CheckGrowth(o, 2<<30))
+	require.ErrorContains(t, s.CheckGrowth(o, 3<<30), "the disk /data on node n1")
+}
+
 // TestAnOvercommittedClusterRepairsItsVolumes covers a cluster that was filled before it had a limit.
 func TestAnOvercommittedClusterRepairsItsVolumes(t *testing.T) {
 	w := newWorld(t, 5)

@@ -11,11 +11,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -208,91 +206,32 @@ type Load struct {
 // Report describes the disks that get new replicas. loads is keyed by disk ID.
 func (s *Set) Report(loads map[string]Load) (all []health.Disk) {
 	for _, d := range s.disks {
-		if !d.listed {
-			continue
+		if d.listed {
+			all = append(all, s.report(d, loads[d.ID]))
 		}
-		r := health.Disk{ID: d.ID, Path: d.Path, Tags: d.Tags, Fault: d.Fault(), Volatile: d.volatile, Committed: loads[d.ID].Bytes}
-		if r.Fault == "" || d.ID == "" {
-			space := s.measure(d)
-			r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
-			r.Capacity = s.capacity(d, space, loads[d.ID])
-			if space.Total > 0 {
-				d.mu.Lock()
-				r.Growth = d.past.observe(time.Now(), r.Used)
-				d.mu.Unlock()
-			}
-		}
-		all = append(all, r)
 	}
 	return all
 }
 
-// Request describes a new replica.
-type Request struct {
-	Tenant string
-	Tags   []string
-	Bytes  int64  // its size
-	Path   string // of the disk that must hold it; empty allows any
-	// Optional means that the replica is refused if it exceeds the overcommit ratio.
-	Optional bool
+// Unlisted describes the data directory if it gets no new replicas, and is nil otherwise.
+func (s *Set) Unlisted(loads map[string]Load) *health.Disk {
+	if root := s.disks[0]; !root.listed {
+		return new(s.report(root, loads[root.ID]))
+	}
+	return nil
 }
 
-// ErrNoDisk means that no disk suits a Request.
-var ErrNoDisk = errors.New("no disk is suitable")
-
-// Choose returns the disk with the most free space per replica, among those that have the tags.
-// It prefers the disks that have space within their overcommit ratio and the tenant's share.
-func (s *Set) Choose(r Request, loads map[string]Load) (*Disk, error) {
-	s.checkMounts()
-	var best *Disk
-	var reasons []string
-	bestScore := -1.0
-	for _, report := range s.Report(loads) {
-		if why := unsuitable(report, r); why != "" {
-			reasons = append(reasons, report.Path+" "+why)
-			continue
-		}
-		d := s.disks[slices.IndexFunc(s.disks, func(d *Disk) bool { return d.ID == report.ID })]
-		score := float64(report.Free) / float64(loads[d.ID].Replicas+1)
-		if report.Uncommitted() < r.Bytes || d.Full(r.Tenant) {
-			score /= math.MaxInt64
-		}
-		if score > bestScore {
-			best, bestScore = d, score
+func (s *Set) report(d *Disk, load Load) health.Disk {
+	r := health.Disk{ID: d.ID, Path: d.Path, Tags: d.Tags, Fault: d.Fault(), Volatile: d.volatile, Committed: load.Bytes}
+	if r.Fault == "" || d.ID == "" {
+		space := s.measure(d)
+		r.Free, r.Used = max(space.Free-space.Keep, 0), space.Total-space.Free
+		r.Capacity = s.capacity(d, space, load)
+		if space.Total > 0 {
+			d.mu.Lock()
+			r.Growth = d.past.observe(time.Now(), r.Used)
+			d.mu.Unlock()
 		}
 	}
-	if best == nil {
-		return nil, fmt.Errorf("%w: %s", ErrNoDisk, strings.Join(reasons, "; "))
-	}
-	return best, nil
-}
-
-// Check returns an error if the disk of an existing directory does not suit a Request.
-func (s *Set) Check(directory string, r Request, loads map[string]Load) error {
-	for _, report := range s.Report(loads) {
-		if report.ID != health.DiskID(directory) {
-			continue
-		}
-		if why := unsuitable(report, r); why != "" {
-			return fmt.Errorf("%w: %s %s", ErrNoDisk, report.Path, why)
-		}
-		return nil
-	}
-	return fmt.Errorf("disk directory %s: %w", directory, ErrNotListed)
-}
-
-func unsuitable(d health.Disk, r Request) string {
-	switch {
-	case r.Path != "" && d.Path != r.Path:
-		return "is not the requested disk " + r.Path
-	case !d.HasTags(r.Tags):
-		return fmt.Sprintf("has the tags %v instead of %v", d.Tags, r.Tags)
-	case d.Fault != "" && d.ID != "":
-		return "is " + d.Fault.Describe()
-	case d.Volatile:
-		return "is " + health.WhyVolatile
-	case r.Optional && d.Uncommitted() < r.Bytes:
-		return fmt.Sprintf("has only %d MiB that are not promised to other volumes (Helm value overcommit)", d.Uncommitted()>>20)
-	}
-	return ""
+	return r
 }

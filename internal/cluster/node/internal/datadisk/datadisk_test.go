@@ -70,6 +70,14 @@ func TestOvercommit(t *testing.T) {
 	require.ErrorIs(t, n.Check("disk-0-"+idOf("/b"), Request{Bytes: 11 * gib, Optional: true}, loads), ErrNoDisk)
 }
 
+func TestGrowthInAnUnlistedDataDirectory(t *testing.T) {
+	n, loads := newNode(Config{Overcommit: 1}), map[string]Load{"": {Bytes: 90 * gib}}
+	require.NoError(t, n.CheckGrowth("disk-0", 10*gib, loads))
+	require.ErrorIs(t, n.CheckGrowth("disk-0", 11*gib, loads), ErrNoDisk)
+	require.NoError(t, n.CheckGrowth("disk-0-"+idOf("/a"), 11*gib, loads))
+	require.ErrorIs(t, n.Check("disk-0", Request{}, loads), ErrNotListed, "it gets no new replica")
+}
+
 func TestOnlyUsableSpaceIsPromised(t *testing.T) {
 	const mib = 1 << 20
 	root := t.TempDir()

@@ -59,7 +59,9 @@ func (s *Service) onFailedDisk(directory string) bool {
 
 // addDisks adds the state of the node's disks to a health report.
 func (s *Service) addDisks(n *health.Node) {
-	n.Disks, n.Disk = s.cfg.DataDisks.Report(s.Loads()), s.cfg.DataDisks.All()[0].Fault()
+	loads := s.Loads()
+	n.Disks, n.Unlisted = s.cfg.DataDisks.Report(loads), s.cfg.DataDisks.Unlisted(loads)
+	n.Disk = s.cfg.DataDisks.All()[0].Fault()
 	for _, d := range n.Disks {
 		n.Free = max(n.Free, d.Free)
 	}
