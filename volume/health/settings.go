@@ -19,6 +19,8 @@ type Settings struct {
 	ShipKeep           time.Duration `json:"shipKeep,omitempty"`
 	Standby            bool          `json:"standby,omitempty"`
 	Lease              time.Duration `json:"lease,omitempty"`
+	// Locality is empty in the report of an earlier release.
+	Locality v1alpha1.Locality `json:"locality,omitempty"`
 	// Trace is a checksum of the initial sampling rule and the trace policy.
 	Trace uint32 `json:"trace,omitempty"`
 }

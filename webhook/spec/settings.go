@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/volume/health"
 )
 
@@ -17,7 +18,12 @@ func (v Volume) Settings() health.Settings {
 	if p := v.TracePolicy; p != nil {
 		trace += fmt.Sprintf(" %q %t %q %t", p.Default, p.Allowed == nil, p.Allowed, p.DirectoryNames)
 	}
+	locality := v1alpha1.LocalityRequired
+	if v.MayBeRemote {
+		locality = v1alpha1.LocalityPreferred
+	}
 	return health.Settings{
+		Locality:           locality,
 		SyncWrites:         v.SyncWrites,
 		ConcurrentDirectIO: v.ConcurrentDirectIO || v.Mode == ModeBlock || !v.SerialDirectIO && !v.Eviction().Enabled(),
 		BalanceReads:       v.BalanceReads,

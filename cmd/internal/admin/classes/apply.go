@@ -41,18 +41,37 @@ func Apply(ctx context.Context, c *admin.Cluster, cfg ApplyConfig) error {
 	if _, builtIn := spec.BuiltIn()[cfg.Class]; !exists && !builtIn {
 		return unknownClass(cfg.Class)
 	}
-	all, err := c.Drifts(ctx, s)
+	all, err := driftsOf(ctx, c, s, cfg.Class)
 	if err != nil {
 		return err
 	}
-	all = slices.DeleteFunc(all, func(d settings.Drift) bool {
-		return d.Class != cfg.Class || c.Namespace != "" && d.Object.GetNamespace() != c.Namespace
-	})
 	if len(all) == 0 {
 		c.PrintLine("all volumes of class %s are in line with it", cfg.Class)
 	}
+	// The other differences of a Volume show only once it has the class.
+	joining := slices.DeleteFunc(slices.Clone(all), func(d settings.Drift) bool { return !d.ChangesClass() })
+	if len(joining) > 0 && !cfg.DryRun {
+		if err := applySteps(ctx, c, s, joining, cfg); err != nil {
+			return err
+		} else if s, err = c.State(ctx); err != nil {
+			return err
+		} else if all, err = driftsOf(ctx, c, s, cfg.Class); err != nil {
+			return err
+		}
+	}
+	return applySteps(ctx, c, s, stepsOf(all), cfg)
+}
+
+func driftsOf(ctx context.Context, c *admin.Cluster, s *rules.State, class string) ([]settings.Drift, error) {
+	all, err := c.Drifts(ctx, s)
+	return slices.DeleteFunc(all, func(d settings.Drift) bool {
+		return d.Class != class || c.Namespace != "" && d.Object.GetNamespace() != c.Namespace
+	}), err
+}
+
+func applySteps(ctx context.Context, c *admin.Cluster, s *rules.State, steps []settings.Drift, cfg ApplyConfig) (err error) {
 	var skipped []error
-	for _, step := range stepsOf(all) {
+	for _, step := range steps {
 		name := step.Object.GetNamespace() + "/" + step.Object.GetName()
 		pod, isPod := step.Object.(*corev1.Pod)
 		switch {

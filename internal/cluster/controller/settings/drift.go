@@ -19,6 +19,11 @@ type Drift struct {
 	Patch  string
 }
 
+// ChangesClass reports whether Patch assigns the Volume to Class.
+func (d Drift) ChangesClass() bool { return d.Patch == classPatch(d.Class) }
+
+func classPatch(class string) string { return fmt.Sprintf(`{"spec":{"class":%q}}`, class) }
+
 // Drifts returns the current differences.
 func Drifts(s *State) []Drift { return examine(s).drifts }
 

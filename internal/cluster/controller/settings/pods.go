@@ -154,6 +154,9 @@ func (c *check) compare(pod *corev1.Pod, server, volume string, has health.Setti
 	if has.PipelineWrites != want.PipelineWrites {
 		differs("remoteWrites", want.RemoteWrites(), has.RemoteWrites())
 	}
+	if has.Locality != "" && has.Locality != want.Locality && server == ownSidecar { // a keeper's pods are remote anyway
+		differs("locality", want.Locality, has.Locality)
+	}
 	if has.ConcurrentDirectIO != want.ConcurrentDirectIO && setsDirectIO(wanted) {
 		// A guest inherits the FUSE connection, so a rolling update would keep the old mode.
 		c.notApplied(pod, ofClass(wanted.Class, "directIO", want.DirectIO()),

@@ -117,6 +117,7 @@ func TestClassChangedUnderAPod(t *testing.T) {
 		"directIO: serial .* with directIO: concurrent": func(c *spec.Class) { c.SerialDirectIO = true },
 		"peerReads: whenBusy .* inZone":                 func(c *spec.Class) { c.BalanceReads = true },
 		"remoteWrites: pipelined .* durable":            func(c *spec.Class) { c.PipelineWrites = true },
+		"locality: preferred .* locality: required":     func(c *spec.Class) { c.MayBeRemote = true },
 		"the bucket .* without a bucket":                func(c *spec.Class) { c.Bucket.URL = "s3://b" },
 		"ship: 5s .* with ship: 0s":                     func(c *spec.Class) { c.Ship = 5 * time.Second },
 		"the trace setting":                             func(c *spec.Class) { c.TracePolicy = &spec.TracePolicy{DirectoryNames: true} },

@@ -91,7 +91,7 @@ func (c *check) otherClass(o *v1alpha1.VolumeObject) {
 		class.CheckNamespace(o.Namespace) == nil {
 		c.notApplied(o, "VolumeClass "+named+", which pod "+pod.Name+" names,", "the volume's snapshot schedule, retention and placement "+
 			"follow its spec.class "+o.Spec.Class, "an administrator runs kubectl remora class apply "+named+" -n "+o.Namespace)
-		c.drifted(named, "class: "+named, fmt.Sprintf(`{"spec":{"class":%q}}`, named))
+		c.drifted(named, "class: "+named, classPatch(named))
 	}
 }
 
