@@ -181,12 +181,18 @@ func (m *Migration) checkUnused(ctx context.Context, match func(*corev1.Pod) boo
 		return err
 	}
 	for _, pod := range pods.Items {
-		if match(&pod) && slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		i := slices.IndexFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
 			return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == m.Claim ||
 				v.Ephemeral != nil && pod.Name+"-"+v.Name == m.Claim
-		}) {
-			return fmt.Errorf("claim %s is %w by pod %s (%s); fix: %s", m.Claim, ErrInUse, pod.Name, pod.Status.Phase, m.howToStop(ctx, &pod))
+		})
+		if i < 0 || !match(&pod) {
+			continue
 		}
+		fix := "copy the files out of the running pod, because an ephemeral claim is deleted with it"
+		if pod.Spec.Volumes[i].Ephemeral == nil {
+			fix = m.howToStop(ctx, &pod)
+		}
+		return fmt.Errorf("claim %s is %w by pod %s (%s); fix: %s", m.Claim, ErrInUse, pod.Name, pod.Status.Phase, fix)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -44,15 +45,22 @@ func SnapshotVolume(ctx context.Context, c *admin.Cluster, volume, name string, 
 	if err := spec.Join(spec.CheckSnapshotName(name)); err != nil {
 		return err
 	}
-	s := snapshotSpecOf(o)
+	s := snapshotSpecOf(ctx, c, o)
 	s.Full = full
 	return CreateSnapshot(ctx, c, name, s, wait)
 }
 
-// snapshotSpecOf returns the spec of a Snapshot of one volume.
-func snapshotSpecOf(o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
+// snapshotSpecOf returns the spec of a Snapshot of one volume. spec.volumes needs a running pod. spec.claims
+// does not, but would prefer a claim that has the Volume's name.
+func snapshotSpecOf(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject) v1alpha1.SnapshotSpec {
 	if o.Spec.Claim != "" {
 		return v1alpha1.SnapshotSpec{Claim: o.Spec.Claim}
+	}
+	var pod corev1.Pod
+	running := c.Objects.Get(ctx, client.ObjectKey{Namespace: o.Namespace, Name: o.Status.OwnerPod}, &pod) == nil &&
+		pod.Status.Phase == corev1.PodRunning
+	if !running && apierrors.IsNotFound(c.Objects.Get(ctx, client.ObjectKeyFromObject(o), &corev1.PersistentVolumeClaim{})) {
+		return v1alpha1.SnapshotSpec{Claims: []string{o.Name}}
 	}
 	return v1alpha1.SnapshotSpec{Volumes: []string{o.Name}}
 }

@@ -60,6 +60,19 @@ func TestSnapshotCreateListShow(t *testing.T) {
 	require.Regexp(t, `pvc-a-\d{8}-\d{6} .* Pending`, out.String())
 }
 
+func TestSnapshotOfAVolumeWithoutAPod(t *testing.T) {
+	c := snapshotCluster(t, io.Discard)
+	require.NoError(t, c.Objects.Create(t.Context(),
+		&corev1.Pod{Namespace: "shop", Name: "db-0", Status: corev1.PodStatus{Phase: corev1.PodRunning}}))
+	specOf := func(volume, pod string) v1alpha1.SnapshotSpec {
+		o := &v1alpha1.VolumeObject{Namespace: "shop", Name: volume, Status: v1alpha1.VolumeObjectStatus{OwnerPod: pod}}
+		return snapshotSpecOf(t.Context(), c, o)
+	}
+	require.Equal(t, v1alpha1.SnapshotSpec{Volumes: []string{"data-db-0"}}, specOf("data-db-0", "db-0"))
+	require.Equal(t, v1alpha1.SnapshotSpec{Claims: []string{"data-db-1"}}, specOf("data-db-1", "db-1"))
+	require.Empty(t, specOf("a", "db-1").Claims, "the claim a has another Volume")
+}
+
 func TestSnapshotDeleteSparesOtherVolumes(t *testing.T) {
 	c := snapshotCluster(t, io.Discard)
 	ctx, cancel := context.WithCancel(t.Context())

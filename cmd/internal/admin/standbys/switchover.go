@@ -78,6 +78,9 @@ func announceLoss(c *admin.Cluster, all []*v1alpha1.VolumeObject, at time.Time) 
 			return at, err
 		}
 	}
+	if !at.IsZero() { // a demoted claim goes back to that time too
+		lossy = slices.DeleteFunc(slices.Clone(all), func(o *v1alpha1.VolumeObject) bool { return !o.IsStandby() })
+	}
 	for _, o := range lossy {
 		if until := cmp.Or(at, standbyStatusOf(o, time.Now()).RecoverableUntil); !until.IsZero() {
 			c.PrintLine("%s: writes after %s (%v ago) can be lost", admin.ClaimOrName(o), until.UTC().Format(time.RFC3339Nano),

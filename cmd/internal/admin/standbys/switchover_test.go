@@ -2,6 +2,7 @@ package standbys
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/cmd/internal/admin"
 	"github.com/remora-storage/remora/volume"
 )
 
@@ -46,5 +48,16 @@ func TestCommonTime(t *testing.T) {
 		}
 		require.NoError(t, err, name)
 		require.Equal(t, at(c.want), got, name)
+	}
+}
+
+func TestADemotedClaimLosesWritesOnlyWithATime(t *testing.T) {
+	var out strings.Builder
+	o := &v1alpha1.VolumeObject{Name: "data"}
+	o.Status.Standby.Role, o.Status.Standby.ActiveState = v1alpha1.SiteStandby, "released"
+	for _, at := range []time.Time{{}, time.Unix(1e9, 0)} {
+		_, err := announceLoss(&admin.Cluster{Out: &out}, []*v1alpha1.VolumeObject{o}, at)
+		require.NoError(t, err)
+		require.Equal(t, !at.IsZero(), strings.Contains(out.String(), "data: writes after 2001-09-09T01:46:40Z"))
 	}
 }
