@@ -59,13 +59,12 @@ spec:
             properties:
               claim:
                 description: |-
-                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
-                  volumes.
+                  Claim names one PersistentVolumeClaim or Volume. No pod needs to use it, unless there are
+                  hooks. It cannot be combined with selector or volumes.
                 type: string
               claims:
-                description: |-
-                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
-                  the names of Volumes.
+                description: Claims is like Claim for several claims or Volumes, which
+                  are captured at one point in time.
                 items:
                   type: string
                 type: array
@@ -75,13 +74,13 @@ spec:
                 type: boolean
               hooks:
                 description: |-
-                  Hooks run commands before and after the snapshot. They require permission to exec into the
-                  pods of the namespace.
+                  Hooks run commands before and after the snapshot. The controller needs permission to exec
+                  into the pods of the namespace, which a RoleBinding to the ClusterRole remora-hooks grants.
                 properties:
                   after:
                     description: |-
-                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
-                      upload.
+                      After lists commands that run after the volumes are frozen, and also if a before hook or the
+                      freeze has failed. They do not wait for the upload.
                     items:
                       description: Hook is a command that runs in a container.
                       properties:
@@ -94,12 +93,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -120,12 +120,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -181,8 +182,8 @@ spec:
                 x-kubernetes-map-type: atomic
               volumes:
                 description: |-
-                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
-                  in each pod (data). Default: all.
+                  Volumes lists volumes of the selected pods, either by the name of the claim or of the
+                  annotated Volume (data-db-0), or by the name in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -260,8 +261,8 @@ spec:
                 x-kubernetes-list-type: map
               consistency:
                 description: |-
-                  Consistency is Application if there were before hooks and all hooks succeeded, otherwise
-                  Crash.
+                  Consistency is Application if there were before hooks, all hooks succeeded and no container
+                  exited or restarted meanwhile, otherwise Crash.
                 type: string
               message:
                 description: Message explains what the snapshot is waiting for, or
@@ -289,7 +290,8 @@ spec:
                   description: SnapshotVolume is one volume's part of a Snapshot.
                   properties:
                     bytes:
-                      description: Bytes is the size of the volume's content.
+                      description: Bytes is the size of the volume's content. It is
+                        set once the snapshot is stored.
                       format: int64
                       type: integer
                     claim:
@@ -298,7 +300,7 @@ spec:
                       properties:
                         accessMode:
                           description: AccessMode is ReadWriteOnce, ReadWriteOncePod
-                            or ReadWriteMany.
+                            or ReadWriteMany. An annotated volume has none.
                           type: string
                         size:
                           description: Size is the size of the volume, in bytes.
@@ -309,18 +311,22 @@ spec:
                             annotated volume has none.
                           type: string
                         volumeMode:
-                          description: VolumeMode is Block for a raw device.
+                          description: VolumeMode is Block for a raw device, and otherwise
+                            Filesystem.
                           type: string
                       type: object
                     id:
-                      description: ID is status.id of the Volume.
+                      description: |-
+                        ID is status.id of the Volume. For a claim that has never been mounted, it is the ID of the
+                        volume whose snapshot the claim starts from.
                       type: string
                     name:
                       description: Name is the name of the claim or the Volume.
                       type: string
                     node:
-                      description: Node is the node that takes the snapshot of spec.claim
-                        or spec.claims.
+                      description: |-
+                        Node is the node that takes the snapshot of spec.claim or spec.claims. It is cleared once the
+                        snapshot is stored.
                       type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
@@ -406,13 +412,12 @@ spec:
             properties:
               claim:
                 description: |-
-                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
-                  volumes.
+                  Claim names one PersistentVolumeClaim or Volume. No pod needs to use it, unless there are
+                  hooks. It cannot be combined with selector or volumes.
                 type: string
               claims:
-                description: |-
-                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
-                  the names of Volumes.
+                description: Claims is like Claim for several claims or Volumes, which
+                  are captured at one point in time.
                 items:
                   type: string
                 type: array
@@ -422,13 +427,13 @@ spec:
                 type: boolean
               hooks:
                 description: |-
-                  Hooks run commands before and after the snapshot. They require permission to exec into the
-                  pods of the namespace.
+                  Hooks run commands before and after the snapshot. The controller needs permission to exec
+                  into the pods of the namespace, which a RoleBinding to the ClusterRole remora-hooks grants.
                 properties:
                   after:
                     description: |-
-                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
-                      upload.
+                      After lists commands that run after the volumes are frozen, and also if a before hook or the
+                      freeze has failed. They do not wait for the upload.
                     items:
                       description: Hook is a command that runs in a container.
                       properties:
@@ -441,12 +446,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -467,12 +473,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -486,34 +493,44 @@ spec:
                 minProperties: 1
                 properties:
                   daily:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Daily is the number of days whose newest snapshot is retained. Only days with a snapshot
+                      count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   hourly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Hourly is the number of hours whose newest snapshot is retained. Only hours with a snapshot
+                      count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   last:
-                    description: Count is a number of snapshots.
+                    description: Last is the number of newest snapshots that are retained.
+                      Unset means 1.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   monthly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Monthly is the number of months whose newest snapshot is retained. Only months with a
+                      snapshot count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   weekly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Weekly is the number of ISO weeks whose newest snapshot is retained. Only weeks with a
+                      snapshot count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                 type: object
               schedule:
-                description: 'Schedule uses CronJob syntax: "0 3 * * *", "@hourly",
-                  "@every 10m".'
+                description: |-
+                  Schedule uses CronJob syntax: "0 3 * * *", "@hourly", "@every 10m". It runs no more often
+                  than the controller's --min-schedule-interval, which is 1m by default.
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
@@ -573,8 +590,8 @@ spec:
                 type: string
               volumes:
                 description: |-
-                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
-                  in each pod (data). Default: all.
+                  Volumes lists volumes of the selected pods, either by the name of the claim or of the
+                  annotated Volume (data-db-0), or by the name in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -587,8 +604,10 @@ spec:
               written by the controller.
             properties:
               conditions:
-                description: Conditions has Ready, which is false if the schedule
-                  is invalid or its last snapshot has failed.
+                description: |-
+                  Conditions has Ready, which is false if the schedule is invalid or exceeds the namespace's
+                  limit of schedules. Unless the schedule is suspended, it is also false if a Snapshot cannot
+                  be created, or one has failed since the last stored one.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -658,8 +677,8 @@ spec:
                 type: string
               message:
                 description: |-
-                  Message explains why the schedule creates no snapshots, or why none has reached the bucket
-                  since the last successful one.
+                  Message explains why the schedule creates no snapshots, why none has reached the bucket since
+                  the last successful one, or why it runs less often than requested.
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the metadata.generation that the

@@ -64,8 +64,9 @@ spec:
             properties:
               blockNamespaces:
                 description: |-
-                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
-                  whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of
+                  this class, whose content the node's kernel parses. An entry that ends in * matches a prefix.
+                  Unset means none. Privileged mode ignores the list.
                 items:
                   pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
                   type: string
@@ -90,12 +91,13 @@ spec:
                   recoveryKey:
                     description: |-
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
-                      it and stored in the bucket. It is required unless sealing is off.
+                      it and stored in the bucket. It is required unless sealing is off or the bucket is local.
                     type: string
                   retiredKey:
                     description: |-
-                      RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
-                      from the bucket once they are also encrypted with RecoveryKey.
+                      RetiredKey is an earlier RecoveryKey. In the namespaces that have a Volume of the class, the
+                      volume keys that were encrypted with it are deleted from the bucket once they are also
+                      encrypted with RecoveryKey.
                     type: string
                   secret:
                     description: |-
@@ -131,21 +133,24 @@ spec:
                     type: string
                 type: object
               defaultSize:
-                description: DefaultSize applies if a pod specifies no size. Empty
-                  means that pods must specify one.
+                description: |-
+                  DefaultSize applies to an annotated volume without a size. Empty means that pods must specify
+                  one.
                 x-kubernetes-int-or-string: true
               directIO:
                 description: |-
                   DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
-                  means "concurrent", unless the volume reads from a bucket. Block volumes always behave as with
-                  "concurrent".
+                  means "concurrent", unless the volume reads from a bucket. Block-backed volumes and raw
+                  devices always behave as with "concurrent", and the files of ReadOnlyMany claims and of
+                  volumes with sharing "cluster" as with "serial".
                 enum:
                 - serial
                 - concurrent
                 type: string
               diskTags:
-                description: DiskTags restricts replicas to the disks that have all
-                  of these tags.
+                description: |-
+                  DiskTags restricts replicas to the disks that have all of these tags. A witness that
+                  WitnessNodeSelector places needs no such disk.
                 items:
                   pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
                   type: string
@@ -183,23 +188,22 @@ spec:
                 type: string
               keepFor:
                 description: |-
-                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone. Empty
-                  means 24h.
+                  KeepFor is how long the deletion of a volume can be undone, and how long reclaim Delete waits
+                  before it deletes an annotated volume. Empty means 24h.
                 pattern: ^([0-9]{1,5}[hms])+$
                 type: string
               limits:
-                description: Limits are the I/O limits of each volume. A change applies
-                  to running pods.
+                description: |-
+                  Limits are the I/O limits of each volume that does not set its own. A change applies to
+                  running pods, except in privileged mode.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -207,20 +211,21 @@ spec:
                 type: object
               locality:
                 description: |-
-                  Locality determines whether a pod needs a replica on its own node. Empty means "required". With
-                  "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
-                  disk, and continues on one if its disk fails.
+                  Locality determines whether a pod needs a replica on its own node. Empty means "required".
+                  With "preferred", a pod without a user namespace gets a remote mount on a node that the
+                  selectors exclude, that has no suitable disk, or that lacks the only replica. It also
+                  continues on one if its disk fails.
                 enum:
                 - required
                 - preferred
                 type: string
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
-                  Empty means no bound.
+                  Empty means 1Ei.
                 x-kubernetes-int-or-string: true
               minSize:
                 description: MinSize is the smallest size that a volume may request.
-                  Empty means no bound.
+                  Empty means 1Mi.
                 x-kubernetes-int-or-string: true
               namespaces:
                 description: |-
@@ -234,8 +239,9 @@ spec:
               nodeSelector:
                 additionalProperties:
                   type: string
-                description: NodeSelector selects the nodes for replicas other than
-                  the one on the pod's node.
+                description: |-
+                  NodeSelector selects the nodes for replicas. With locality "required", the pod's node gets a
+                  replica even if it is not selected.
                 type: object
               peerReads:
                 description: PeerReads determines when reads go to other replicas.
@@ -246,8 +252,9 @@ spec:
                 - whenBusy
                 type: string
               reclaim:
-                description: Reclaim determines what happens to a volume after its
-                  workload is deleted. Empty means Retain.
+                description: |-
+                  Reclaim determines what happens to an annotated volume after its workload is deleted. Empty
+                  means Retain.
                 enum:
                 - Retain
                 - Delete
@@ -270,15 +277,16 @@ spec:
               restore:
                 description: |-
                   Restore determines whether a pod waits for the content of a volume that is restored from the
-                  bucket. Empty means "lazy".
+                  bucket. Empty means "lazy". A restore with accept-data-loss is always full, and the promotion
+                  of a standby is always lazy.
                 enum:
                 - lazy
                 - full
                 type: string
               sealing:
                 description: |-
-                  Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
-                  "off", blocks only have a CRC32C checksum.
+                  Sealing determines whether blocks are encrypted and authenticated. With "off", blocks only
+                  have a CRC32C checksum. Empty means "on", except with engine local, which has neither.
                 enum:
                 - "on"
                 - "off"
@@ -339,46 +347,56 @@ spec:
                 properties:
                   keep:
                     description: |-
-                      Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
-                      means all.
+                      Keep is how many of a volume's newest snapshots are retained. It neither counts nor deletes
+                      those of schedules, VolumeSnapshots and clones. Unset means all.
                     minimum: 1
                     type: integer
                   retention:
                     description: |-
-                      Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
-                      keep, and a schedule needs one of the two.
+                      Retention selects the scheduled snapshots that are retained for each volume. If it is unset,
+                      snapshots.keep applies as retention.last. A schedule needs one of the two.
                     minProperties: 1
                     properties:
                       daily:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Daily is the number of days whose newest snapshot is retained. Only days with a snapshot
+                          count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       hourly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Hourly is the number of hours whose newest snapshot is retained. Only hours with a snapshot
+                          count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       last:
-                        description: Count is a number of snapshots.
+                        description: Last is the number of newest snapshots that are
+                          retained. Unset means 1.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       monthly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Monthly is the number of months whose newest snapshot is retained. Only months with a
+                          snapshot count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       weekly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Weekly is the number of ISO weeks whose newest snapshot is retained. Only weeks with a
+                          snapshot count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                     type: object
                   schedule:
                     description: |-
-                      Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
-                      "@hourly", "@every 10m". Empty means never.
+                      Schedule snapshots the volumes of the class in all namespaces, except those that are
+                      read-only, have no data yet or are not active at this site. It uses CronJob syntax: "0 3 * *
+                      *", "@hourly", "@every 10m". Empty means never.
                     type: string
                   timeZone:
                     description: |-
@@ -405,8 +423,8 @@ spec:
                 properties:
                   allowed:
                     description: |-
-                      Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Unset means all of them; an empty list
-                      means the default only.
+                      Allowed lists what a pod may choose besides the default: "auto", "every", "slow" (any time),
+                      "off", "ratio" (any ratio). Unset means all of them; an empty list means the default only.
                     items:
                       enum:
                       - auto
@@ -418,8 +436,8 @@ spec:
                     type: array
                   default:
                     description: |-
-                      Default applies if a pod specifies no mode: "auto", "every", "slow", "off" or "ratio:R" with
-                      0 < R <= 1. Empty means "every".
+                      Default applies if a pod specifies no mode: "auto", "every", "slow", "slow:TIME", "off" or
+                      "ratio:R" with 0 < R <= 1. Empty means "every".
                     type: string
                   directoryNames:
                     description: DirectoryNames lets metrics name directories by their
@@ -435,8 +453,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
-                  other replicas of the class.
+                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. Other replicas
+                  of the class are placed on these nodes only for a pod that runs there.
                 type: object
             type: object
           status:
@@ -453,8 +471,8 @@ spec:
                       type: string
                     type: array
                   identity:
-                    description: Identity is the last spec.bucket.identity with this
-                      URL.
+                    description: Identity is the last spec.bucket.identity with which
+                      this URL has passed its check.
                     type: string
                   move:
                     description: Move is the progress of the copy to the bucket in
@@ -482,7 +500,8 @@ spec:
                       during the last step of a move.
                     type: boolean
                   secret:
-                    description: Secret is the last spec.bucket.secret with this URL.
+                    description: Secret is the last spec.bucket.secret with which
+                      this URL has passed its check.
                     type: string
                   url:
                     description: URL of the bucket. It is empty until a bucket has
@@ -491,8 +510,8 @@ spec:
                 type: object
               conditions:
                 description: |-
-                  Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
-                  class with a bucket also has BucketUsable.
+                  Conditions has Ready, which is true if the class is valid, and spec.bucket, if set, is usable
+                  and in use. A class with a bucket also has BucketUsable and BucketProtected.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -108,8 +108,9 @@ spec:
                 type: string
               fs:
                 description: |-
-                  FS is the file system with which a claim's volume is formatted in block mode. It is empty in
-                  filesystem mode, and "none" for a raw device.
+                  FS is the file system with which a volume that was provisioned for a claim is formatted in
+                  block mode, or "none" for a raw device. It is empty in filesystem mode, and for a volume that
+                  was created from annotations.
                 enum:
                 - ext4
                 - xfs
@@ -117,8 +118,8 @@ spec:
                 type: string
               keepFor:
                 description: |-
-                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
-                  Default: the value of the class, or 24h.
+                  KeepFor is how long the deletion of the volume can be undone, and how long reclaim Delete
+                  waits before it deletes an annotated volume. Default: the value of the class, or 24h.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
@@ -127,18 +128,17 @@ spec:
                   rule: self.matches('^([0-9]{1,5}[hms])+$')
               limits:
                 description: |-
-                  Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
-                  a claim with a VolumeAttributesClass, the controller sets it.
+                  Limits overrides the I/O limits of the class; an unset field keeps the value of the class. It
+                  can be changed while the volume is in use. For a claim with a VolumeAttributesClass, the
+                  controller sets it.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -162,8 +162,8 @@ spec:
                   rule: self.matches('^[1-9][0-9]{0,5}[MG]i$')
               reclaim:
                 description: |-
-                  Reclaim determines what happens to the volume after its workload is deleted. Default: the
-                  value of the class, or Retain.
+                  Reclaim determines what happens to an annotated volume after its workload is deleted.
+                  Default: the value of the class, or Retain.
                 enum:
                 - Retain
                 - Delete
@@ -171,7 +171,8 @@ spec:
               replicas:
                 description: |-
                   Replicas is the desired number of replicas. It can be changed while the volume is in use. If
-                  it is omitted, the volume keeps its current number.
+                  it is omitted, the volume keeps its current number, except that it gets 3 with the built-in
+                  class replicated.
                 type: integer
               sharing:
                 description: Sharing is "cluster" for the volume of a ReadWriteMany
@@ -234,17 +235,20 @@ spec:
                   from one replica. ConfIndex restarts each time.
                 type: integer
               assignedDisk:
-                description: AssignedDisk is the disk directory that was assigned
-                  to the newest pod.
+                description: |-
+                  AssignedDisk is the disk directory that was assigned to the newest pod. It is empty if that
+                  pod has a remote mount.
                 type: string
               assignedNode:
                 description: |-
-                  AssignedNode is the node of the newest pod. While the volume has no replica, it can instead
-                  be the node whose keeper creates the first one.
+                  AssignedNode is the node of the newest pod with a local mount. It is cleared while a keeper
+                  serves remote mounts. While the volume has no replica, it can instead be the node whose
+                  keeper creates the first one or maintains a standby.
                 type: string
               avoid:
-                description: Avoid lists nodes on which the next pod would be unable
-                  to mount the volume.
+                description: |-
+                  Avoid lists the nodes that the volume's next pod is kept away from, such as a node that is
+                  not responding or whose replica is failing.
                 items:
                   type: string
                 type: array
@@ -346,8 +350,9 @@ spec:
                     type: string
                   unpin:
                     description: |-
-                      Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-                      volume's own ID stands for all pins on the snapshot that it was restored from.
+                      Unpin lists removed replicas, and former replica groups of this site, whose pins the
+                      controller has yet to drop from the bucket. The volume's own ID stands for all pins on the
+                      snapshot that it was restored from.
                     items:
                       type: string
                     type: array
@@ -419,8 +424,9 @@ spec:
                 format: int64
                 type: integer
               copies:
-                description: Copies is the number of in-sync replicas and the desired
-                  number, such as "3/3".
+                description: |-
+                  Copies is the number of in-sync replicas and the desired number, such as "3/3". It does not
+                  count a witness.
                 type: string
               diskTags:
                 description: DiskTags is diskTags of the class, by which nodes choose
@@ -444,8 +450,9 @@ spec:
                 format: int64
                 type: integer
               format:
-                description: Format is the newest format version that all members
-                  can read. No member writes a newer one.
+                description: |-
+                  Format is the newest format version that all members have reported they can read. It never
+                  decreases, and no member writes a newer one.
                 type: integer
               fsType:
                 description: 'FSType is the file system of a formatted block volume:
@@ -510,8 +517,8 @@ spec:
                     type: integer
                   nodes:
                     description: |-
-                      Nodes lists the nodes that may change the Volume: those of its replicas, and those of the pods that
-                      use it or are about to.
+                      Nodes lists the nodes that may change the Volume: those of its members and its garbage, and
+                      those of the pods that use it or are about to.
                     items:
                       type: string
                     type: array
@@ -556,7 +563,7 @@ spec:
               id:
                 description: |-
                   ID identifies the volume to its replicas and its encryption key. It is preserved when the
-                  object is restored from a backup.
+                  volume is undeleted, or when a node recreates a lost object.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
@@ -587,14 +594,12 @@ spec:
                   class and the installation.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -616,8 +621,9 @@ spec:
                       description: Disk is the disk directory on that node.
                       type: string
                     filled:
-                      description: Filled is set once a learner has been fully rebuilt
-                        and verified.
+                      description: |-
+                        Filled is set once a learner has been fully rebuilt and verified. The first members of a
+                        replica group have it from the start.
                       type: boolean
                     lost:
                       description: Lost is set if the replica's disk is permanently
@@ -670,8 +676,9 @@ spec:
                   a later namespace with the same name.
                 type: string
               nodes:
-                description: Nodes lists the desired nodes of the replicas and the
-                  witness.
+                description: |-
+                  Nodes lists the desired nodes of the replicas and the witness. It is empty while the volume
+                  does not use the multi-replica protocol.
                 items:
                   type: string
                 type: array
@@ -682,8 +689,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: Operation is the clone, import, restore, revert, move,
-                  promotion or demotion in progress.
+                description: |-
+                  Operation is the long-running operation in progress. If there are several, it is the one that
+                  limits the volume most.
                 properties:
                   cancel:
                     description: Cancel is the command that cancels the operation.
@@ -703,8 +711,9 @@ spec:
                       number of steps, such as "2/4".
                     type: string
                   target:
-                    description: Target is the dataSource, snapshot, time or node
-                      that the operation is about.
+                    description: |-
+                      Target is the dataSource, snapshot, time or followed volume that the operation is about. For
+                      a move, it names both nodes.
                     type: string
                   waitingFor:
                     description: WaitingFor is what must happen before the next step,
@@ -713,11 +722,12 @@ spec:
                 type: object
               ownerNode:
                 description: OwnerNode is the node of the sidecar or keeper that owns
-                  the volume.
+                  the volume, or last owned it.
                 type: string
               ownerPod:
-                description: OwnerPod is the pod that was last granted the volume.
-                  It may have ended.
+                description: |-
+                  OwnerPod is the pod that was last granted the volume. It may have ended. A volume with
+                  sharing "cluster" has none.
                 type: string
               ownerSettings:
                 description: |-
@@ -731,8 +741,9 @@ spec:
                   from it.
                 type: string
               phase:
-                description: Phase is empty until the first replicas exist, and then
-                  Bootstrapping, Ready or Deleted.
+                description: |-
+                  Phase is empty until the first replicas exist, and then Bootstrapping, Ready or Deleted. It
+                  is empty again once the volume has become a standby.
                 type: string
               proposedBy:
                 description: ProposedBy is the node that has created the object, until
@@ -747,8 +758,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
-                  only after 15 seconds.
+                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it usually
+                  records a failure only after 15 seconds.
                 type: object
               replicas:
                 description: Replicas is the number of replicas that the volume is
@@ -823,8 +834,9 @@ spec:
                     type: array
                 type: object
               reverts:
-                description: Reverts counts the requests to revert the volume, including
-                  those that failed.
+                description: |-
+                  Reverts counts the requests to revert the volume that had the expected number, including
+                  those that failed. Only the Volume with the request counts it.
                 type: integer
               source:
                 description: Source is the claim's dataSource, for as long as the
@@ -859,8 +871,8 @@ spec:
                     type: integer
                   volume:
                     description: |-
-                      Volume is set instead for a clone without a bucket. It names the Volume whose replica the
-                      keeper on status.assignedNode copies.
+                      Volume is set instead if a class has no bucket, or the source is superseded. It names the
+                      Volume whose replica the keeper on status.assignedNode copies.
                     type: string
                 type: object
               standby:
@@ -868,14 +880,16 @@ spec:
                   can have the volume, too.
                 properties:
                   accepted:
-                    description: Accepted is the request that is being carried out.
+                    description: Accepted is the request for a promotion that is being
+                      carried out.
                     type: string
                   activeSite:
                     description: ActiveSite is the site that the bucket names.
                     type: string
                   activeState:
-                    description: 'ActiveState is the state of that site: active, released,
-                      promoting or unknown.'
+                    description: |-
+                      ActiveState is the state of that site: active, released, promoting or unknown. It is cleared
+                      when a periodic read of the bucket fails.
                     type: string
                   activeToken:
                     description: ActiveToken is the token of that site.
@@ -919,8 +933,9 @@ spec:
                         type: boolean
                     type: object
                   lagSeconds:
-                    description: LagSeconds was the time since RecoverableUntil at
-                      the last update, or 0 if the volume was released.
+                    description: |-
+                      LagSeconds was the time since RecoverableUntil at the last update, or 0 if the volume was
+                      released. It is set only in the role Standby.
                     format: int64
                     type: integer
                   message:
@@ -982,15 +997,19 @@ spec:
                 description: Summary is what `kubectl get volumes` prints.
                 properties:
                   node:
-                    description: Node is the node of Pod.
+                    description: |-
+                      Node is the node of Pod. With sharing "cluster", it is the node of the keeper that owns the
+                      volume.
                     type: string
                   nodes:
-                    description: Nodes lists the nodes that have a replica, separated
-                      by commas.
+                    description: Nodes lists the nodes that have a replica or the
+                      witness, separated by commas.
                     type: string
                   pod:
-                    description: Pod is the pod that uses the volume. Unlike ownerPod,
-                      it is empty once that pod has ended.
+                    description: |-
+                      Pod is the pod that uses the volume. Unlike ownerPod, it is cleared a few seconds after that
+                      pod has ended. With sharing "cluster", it is the first client and the number of others, as in
+                      "web-0,+2".
                     type: string
                   size:
                     description: Size is spec.size as a quantity, such as 8Gi.
@@ -998,18 +1017,20 @@ spec:
                   state:
                     description: |-
                       State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-                      quorum is confirmed), Reverting, Terminating, Deleted, or standby.role unless that is Active.
-                      Unlike the phase, it follows the replicas' health.
+                      quorum is confirmed, or writes are blocked), Reverting, Terminating, Deleted, or standby.role
+                      unless that is Active. Unlike the phase, it follows the replicas' health.
                     type: string
                 type: object
               survivor:
-                description: Survivor is the replica that continues alone after an
-                  administrator accepted data loss.
+                description: |-
+                  Survivor is the replica that continues alone after an administrator accepted data loss. It is
+                  cleared once that replica has done so.
                 type: string
               used:
                 description: |-
-                  Used is the percentage of the volume's size that is in use. It is at most a minute old while
-                  a pod uses the volume.
+                  Used is the percentage of the volume's size that is in use. It changes at most every 30
+                  seconds, and keeps its last value while no pod uses the volume. Raw devices and volumes with
+                  engine local are not measured.
                 type: string
               usedInodes:
                 description: UsedInodes is the percentage of the volume's inodes that
@@ -1045,8 +1066,9 @@ spec:
                 type: string
               workload:
                 description: |-
-                  Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
-                  kinds that are not built into Kubernetes.
+                  Workload is the KIND/NAME of the workload that creates the pods of an annotated volume. It is
+                  empty for a claim, for a ReplicaSet without a Deployment, and for controllers outside the API
+                  groups apps and batch.
                 type: string
               zones:
                 additionalProperties:

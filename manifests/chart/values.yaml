@@ -21,7 +21,7 @@ dataDir: /var/lib/remora
 # replicas are stored in dataDir.
 disks: []
 # Limit the total size of the replicas on a disk to this multiple of the space that they can use. If
-# null, it is 1, so every volume can be filled (docs/operate/disks.md#overcommit).
+# null, it is 1 (docs/operate/disks.md#overcommit).
 overcommit: null
 # Which healthy replicas are moved (docs/operate/placement.md): "off"; "pressure", to relieve disks that are
 # over 85% full and to restore zone spread, selectors and tags; or "even", to also even out the disks.
@@ -121,7 +121,7 @@ nodeTolerations: [{operator: Exists}]
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodePodLabels: {}
 nodePodAnnotations: {}
-# The pods of the keepers. The request covers 200 idle volumes; busy shared volumes need more.
+# The pods of the keepers. The request covers 200 idle volumes of one namespace; busy shared volumes need more.
 keeperResources: {requests: {cpu: 100m, memory: 192Mi}}
 keeperPodLabels: {}
 keeperPodAnnotations: {}

@@ -202,13 +202,12 @@ spec:
             properties:
               claim:
                 description: |-
-                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
-                  volumes.
+                  Claim names one PersistentVolumeClaim or Volume. No pod needs to use it, unless there are
+                  hooks. It cannot be combined with selector or volumes.
                 type: string
               claims:
-                description: |-
-                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
-                  the names of Volumes.
+                description: Claims is like Claim for several claims or Volumes, which
+                  are captured at one point in time.
                 items:
                   type: string
                 type: array
@@ -218,13 +217,13 @@ spec:
                 type: boolean
               hooks:
                 description: |-
-                  Hooks run commands before and after the snapshot. They require permission to exec into the
-                  pods of the namespace.
+                  Hooks run commands before and after the snapshot. The controller needs permission to exec
+                  into the pods of the namespace, which a RoleBinding to the ClusterRole remora-hooks grants.
                 properties:
                   after:
                     description: |-
-                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
-                      upload.
+                      After lists commands that run after the volumes are frozen, and also if a before hook or the
+                      freeze has failed. They do not wait for the upload.
                     items:
                       description: Hook is a command that runs in a container.
                       properties:
@@ -237,12 +236,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -263,12 +263,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -324,8 +325,8 @@ spec:
                 x-kubernetes-map-type: atomic
               volumes:
                 description: |-
-                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
-                  in each pod (data). Default: all.
+                  Volumes lists volumes of the selected pods, either by the name of the claim or of the
+                  annotated Volume (data-db-0), or by the name in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -403,8 +404,8 @@ spec:
                 x-kubernetes-list-type: map
               consistency:
                 description: |-
-                  Consistency is Application if there were before hooks and all hooks succeeded, otherwise
-                  Crash.
+                  Consistency is Application if there were before hooks, all hooks succeeded and no container
+                  exited or restarted meanwhile, otherwise Crash.
                 type: string
               message:
                 description: Message explains what the snapshot is waiting for, or
@@ -432,7 +433,8 @@ spec:
                   description: SnapshotVolume is one volume's part of a Snapshot.
                   properties:
                     bytes:
-                      description: Bytes is the size of the volume's content.
+                      description: Bytes is the size of the volume's content. It is
+                        set once the snapshot is stored.
                       format: int64
                       type: integer
                     claim:
@@ -441,7 +443,7 @@ spec:
                       properties:
                         accessMode:
                           description: AccessMode is ReadWriteOnce, ReadWriteOncePod
-                            or ReadWriteMany.
+                            or ReadWriteMany. An annotated volume has none.
                           type: string
                         size:
                           description: Size is the size of the volume, in bytes.
@@ -452,18 +454,22 @@ spec:
                             annotated volume has none.
                           type: string
                         volumeMode:
-                          description: VolumeMode is Block for a raw device.
+                          description: VolumeMode is Block for a raw device, and otherwise
+                            Filesystem.
                           type: string
                       type: object
                     id:
-                      description: ID is status.id of the Volume.
+                      description: |-
+                        ID is status.id of the Volume. For a claim that has never been mounted, it is the ID of the
+                        volume whose snapshot the claim starts from.
                       type: string
                     name:
                       description: Name is the name of the claim or the Volume.
                       type: string
                     node:
-                      description: Node is the node that takes the snapshot of spec.claim
-                        or spec.claims.
+                      description: |-
+                        Node is the node that takes the snapshot of spec.claim or spec.claims. It is cleared once the
+                        snapshot is stored.
                       type: string
                     number:
                       description: Number is the N in NAME@N. It is set once the snapshot
@@ -549,13 +555,12 @@ spec:
             properties:
               claim:
                 description: |-
-                  Claim names one PersistentVolumeClaim, which no pod needs to use. It replaces selector and
-                  volumes.
+                  Claim names one PersistentVolumeClaim or Volume. No pod needs to use it, unless there are
+                  hooks. It cannot be combined with selector or volumes.
                 type: string
               claims:
-                description: |-
-                  Claims is like Claim for several claims, which are captured at one point in time. It also accepts
-                  the names of Volumes.
+                description: Claims is like Claim for several claims or Volumes, which
+                  are captured at one point in time.
                 items:
                   type: string
                 type: array
@@ -565,13 +570,13 @@ spec:
                 type: boolean
               hooks:
                 description: |-
-                  Hooks run commands before and after the snapshot. They require permission to exec into the
-                  pods of the namespace.
+                  Hooks run commands before and after the snapshot. The controller needs permission to exec
+                  into the pods of the namespace, which a RoleBinding to the ClusterRole remora-hooks grants.
                 properties:
                   after:
                     description: |-
-                      After lists commands that run after the snapshot, even if it failed. They do not wait for the
-                      upload.
+                      After lists commands that run after the volumes are frozen, and also if a before hook or the
+                      freeze has failed. They do not wait for the upload.
                     items:
                       description: Hook is a command that runs in a container.
                       properties:
@@ -584,12 +589,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -610,12 +616,13 @@ spec:
                           type: array
                         container:
                           description: |-
-                            Container names the container that runs the command. Pods without this container are skipped.
-                            Default: the first container of each pod.
+                            Container names the container that runs the command. Pods without this container are skipped,
+                            but at least one pod must have it. Default: the first container of each pod.
                           type: string
                         timeout:
-                          description: 'Timeout limits the command''s run time, from
-                            1s to 1h. Default: 30s.'
+                          description: |-
+                            Timeout is how long to wait for the command before the hook fails, from 1s to 1h. Default:
+                            30s.
                           type: string
                       required:
                       - command
@@ -629,34 +636,44 @@ spec:
                 minProperties: 1
                 properties:
                   daily:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Daily is the number of days whose newest snapshot is retained. Only days with a snapshot
+                      count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   hourly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Hourly is the number of hours whose newest snapshot is retained. Only hours with a snapshot
+                      count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   last:
-                    description: Count is a number of snapshots.
+                    description: Last is the number of newest snapshots that are retained.
+                      Unset means 1.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   monthly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Monthly is the number of months whose newest snapshot is retained. Only months with a
+                      snapshot count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                   weekly:
-                    description: Count is a number of snapshots.
+                    description: |-
+                      Weekly is the number of ISO weeks whose newest snapshot is retained. Only weeks with a
+                      snapshot count.
                     maximum: 1000
                     minimum: 1
                     type: integer
                 type: object
               schedule:
-                description: 'Schedule uses CronJob syntax: "0 3 * * *", "@hourly",
-                  "@every 10m".'
+                description: |-
+                  Schedule uses CronJob syntax: "0 3 * * *", "@hourly", "@every 10m". It runs no more often
+                  than the controller's --min-schedule-interval, which is 1m by default.
                 type: string
               selector:
                 description: Selector selects pods in the namespace. If it is omitted,
@@ -716,8 +733,8 @@ spec:
                 type: string
               volumes:
                 description: |-
-                  Volumes lists volumes of the selected pods, either by Volume name (data-db-0) or by the name
-                  in each pod (data). Default: all.
+                  Volumes lists volumes of the selected pods, either by the name of the claim or of the
+                  annotated Volume (data-db-0), or by the name in each pod (data). Default: all.
                 items:
                   type: string
                 type: array
@@ -730,8 +747,10 @@ spec:
               written by the controller.
             properties:
               conditions:
-                description: Conditions has Ready, which is false if the schedule
-                  is invalid or its last snapshot has failed.
+                description: |-
+                  Conditions has Ready, which is false if the schedule is invalid or exceeds the namespace's
+                  limit of schedules. Unless the schedule is suspended, it is also false if a Snapshot cannot
+                  be created, or one has failed since the last stored one.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -801,8 +820,8 @@ spec:
                 type: string
               message:
                 description: |-
-                  Message explains why the schedule creates no snapshots, or why none has reached the bucket
-                  since the last successful one.
+                  Message explains why the schedule creates no snapshots, why none has reached the bucket since
+                  the last successful one, or why it runs less often than requested.
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the metadata.generation that the
@@ -883,8 +902,9 @@ spec:
             properties:
               blockNamespaces:
                 description: |-
-                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of this class,
-                  whose content the node's kernel parses. An entry that ends in * matches a prefix. Unset means none.
+                  BlockNamespaces lists the namespaces that may create block-backed volumes and raw devices of
+                  this class, whose content the node's kernel parses. An entry that ends in * matches a prefix.
+                  Unset means none. Privileged mode ignores the list.
                 items:
                   pattern: ^([a-z0-9][a-z0-9-]{0,62}\*?|\*)$
                   type: string
@@ -909,12 +929,13 @@ spec:
                   recoveryKey:
                     description: |-
                       RecoveryKey is a public key, as printed by "remora key new". Volume keys are encrypted with
-                      it and stored in the bucket. It is required unless sealing is off.
+                      it and stored in the bucket. It is required unless sealing is off or the bucket is local.
                     type: string
                   retiredKey:
                     description: |-
-                      RetiredKey is an earlier RecoveryKey. The volume keys that were encrypted with it are deleted
-                      from the bucket once they are also encrypted with RecoveryKey.
+                      RetiredKey is an earlier RecoveryKey. In the namespaces that have a Volume of the class, the
+                      volume keys that were encrypted with it are deleted from the bucket once they are also
+                      encrypted with RecoveryKey.
                     type: string
                   secret:
                     description: |-
@@ -950,21 +971,24 @@ spec:
                     type: string
                 type: object
               defaultSize:
-                description: DefaultSize applies if a pod specifies no size. Empty
-                  means that pods must specify one.
+                description: |-
+                  DefaultSize applies to an annotated volume without a size. Empty means that pods must specify
+                  one.
                 x-kubernetes-int-or-string: true
               directIO:
                 description: |-
                   DirectIO determines whether one thread can have several O_DIRECT requests in flight. Empty
-                  means "concurrent", unless the volume reads from a bucket. Block volumes always behave as with
-                  "concurrent".
+                  means "concurrent", unless the volume reads from a bucket. Block-backed volumes and raw
+                  devices always behave as with "concurrent", and the files of ReadOnlyMany claims and of
+                  volumes with sharing "cluster" as with "serial".
                 enum:
                 - serial
                 - concurrent
                 type: string
               diskTags:
-                description: DiskTags restricts replicas to the disks that have all
-                  of these tags.
+                description: |-
+                  DiskTags restricts replicas to the disks that have all of these tags. A witness that
+                  WitnessNodeSelector places needs no such disk.
                 items:
                   pattern: ^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$
                   type: string
@@ -1002,23 +1026,22 @@ spec:
                 type: string
               keepFor:
                 description: |-
-                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone. Empty
-                  means 24h.
+                  KeepFor is how long the deletion of a volume can be undone, and how long reclaim Delete waits
+                  before it deletes an annotated volume. Empty means 24h.
                 pattern: ^([0-9]{1,5}[hms])+$
                 type: string
               limits:
-                description: Limits are the I/O limits of each volume. A change applies
-                  to running pods.
+                description: |-
+                  Limits are the I/O limits of each volume that does not set its own. A change applies to
+                  running pods, except in privileged mode.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -1026,20 +1049,21 @@ spec:
                 type: object
               locality:
                 description: |-
-                  Locality determines whether a pod needs a replica on its own node. Empty means "required". With
-                  "preferred", a pod gets a remote mount on a node that NodeSelector excludes or that has no suitable
-                  disk, and continues on one if its disk fails.
+                  Locality determines whether a pod needs a replica on its own node. Empty means "required".
+                  With "preferred", a pod without a user namespace gets a remote mount on a node that the
+                  selectors exclude, that has no suitable disk, or that lacks the only replica. It also
+                  continues on one if its disk fails.
                 enum:
                 - required
                 - preferred
                 type: string
               maxSize:
                 description: MaxSize is the largest size that a volume may request.
-                  Empty means no bound.
+                  Empty means 1Ei.
                 x-kubernetes-int-or-string: true
               minSize:
                 description: MinSize is the smallest size that a volume may request.
-                  Empty means no bound.
+                  Empty means 1Mi.
                 x-kubernetes-int-or-string: true
               namespaces:
                 description: |-
@@ -1053,8 +1077,9 @@ spec:
               nodeSelector:
                 additionalProperties:
                   type: string
-                description: NodeSelector selects the nodes for replicas other than
-                  the one on the pod's node.
+                description: |-
+                  NodeSelector selects the nodes for replicas. With locality "required", the pod's node gets a
+                  replica even if it is not selected.
                 type: object
               peerReads:
                 description: PeerReads determines when reads go to other replicas.
@@ -1065,8 +1090,9 @@ spec:
                 - whenBusy
                 type: string
               reclaim:
-                description: Reclaim determines what happens to a volume after its
-                  workload is deleted. Empty means Retain.
+                description: |-
+                  Reclaim determines what happens to an annotated volume after its workload is deleted. Empty
+                  means Retain.
                 enum:
                 - Retain
                 - Delete
@@ -1089,15 +1115,16 @@ spec:
               restore:
                 description: |-
                   Restore determines whether a pod waits for the content of a volume that is restored from the
-                  bucket. Empty means "lazy".
+                  bucket. Empty means "lazy". A restore with accept-data-loss is always full, and the promotion
+                  of a standby is always lazy.
                 enum:
                 - lazy
                 - full
                 type: string
               sealing:
                 description: |-
-                  Sealing determines whether blocks are encrypted and authenticated. Empty means "on". With
-                  "off", blocks only have a CRC32C checksum.
+                  Sealing determines whether blocks are encrypted and authenticated. With "off", blocks only
+                  have a CRC32C checksum. Empty means "on", except with engine local, which has neither.
                 enum:
                 - "on"
                 - "off"
@@ -1158,46 +1185,56 @@ spec:
                 properties:
                   keep:
                     description: |-
-                      Keep is how many of a volume's newest snapshots are retained, not counting scheduled ones. Unset
-                      means all.
+                      Keep is how many of a volume's newest snapshots are retained. It neither counts nor deletes
+                      those of schedules, VolumeSnapshots and clones. Unset means all.
                     minimum: 1
                     type: integer
                   retention:
                     description: |-
-                      Retention selects the scheduled snapshots that are retained for each volume. Unset means the last
-                      keep, and a schedule needs one of the two.
+                      Retention selects the scheduled snapshots that are retained for each volume. If it is unset,
+                      snapshots.keep applies as retention.last. A schedule needs one of the two.
                     minProperties: 1
                     properties:
                       daily:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Daily is the number of days whose newest snapshot is retained. Only days with a snapshot
+                          count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       hourly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Hourly is the number of hours whose newest snapshot is retained. Only hours with a snapshot
+                          count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       last:
-                        description: Count is a number of snapshots.
+                        description: Last is the number of newest snapshots that are
+                          retained. Unset means 1.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       monthly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Monthly is the number of months whose newest snapshot is retained. Only months with a
+                          snapshot count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                       weekly:
-                        description: Count is a number of snapshots.
+                        description: |-
+                          Weekly is the number of ISO weeks whose newest snapshot is retained. Only weeks with a
+                          snapshot count.
                         maximum: 1000
                         minimum: 1
                         type: integer
                     type: object
                   schedule:
                     description: |-
-                      Schedule snapshots every volume of the class, in all namespaces. It uses CronJob syntax: "0 3 * * *",
-                      "@hourly", "@every 10m". Empty means never.
+                      Schedule snapshots the volumes of the class in all namespaces, except those that are
+                      read-only, have no data yet or are not active at this site. It uses CronJob syntax: "0 3 * *
+                      *", "@hourly", "@every 10m". Empty means never.
                     type: string
                   timeZone:
                     description: |-
@@ -1224,8 +1261,8 @@ spec:
                 properties:
                   allowed:
                     description: |-
-                      Allowed lists what a pod may choose: "auto", "every", "slow", "off", "ratio" (any ratio). Unset means all of them; an empty list
-                      means the default only.
+                      Allowed lists what a pod may choose besides the default: "auto", "every", "slow" (any time),
+                      "off", "ratio" (any ratio). Unset means all of them; an empty list means the default only.
                     items:
                       enum:
                       - auto
@@ -1237,8 +1274,8 @@ spec:
                     type: array
                   default:
                     description: |-
-                      Default applies if a pod specifies no mode: "auto", "every", "slow", "off" or "ratio:R" with
-                      0 < R <= 1. Empty means "every".
+                      Default applies if a pod specifies no mode: "auto", "every", "slow", "slow:TIME", "off" or
+                      "ratio:R" with 0 < R <= 1. Empty means "every".
                     type: string
                   directoryNames:
                     description: DirectoryNames lets metrics name directories by their
@@ -1254,8 +1291,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. These nodes get no
-                  other replicas of the class.
+                  WitnessNodeSelector selects the nodes for witnesses, instead of NodeSelector. Other replicas
+                  of the class are placed on these nodes only for a pod that runs there.
                 type: object
             type: object
           status:
@@ -1272,8 +1309,8 @@ spec:
                       type: string
                     type: array
                   identity:
-                    description: Identity is the last spec.bucket.identity with this
-                      URL.
+                    description: Identity is the last spec.bucket.identity with which
+                      this URL has passed its check.
                     type: string
                   move:
                     description: Move is the progress of the copy to the bucket in
@@ -1301,7 +1338,8 @@ spec:
                       during the last step of a move.
                     type: boolean
                   secret:
-                    description: Secret is the last spec.bucket.secret with this URL.
+                    description: Secret is the last spec.bucket.secret with which
+                      this URL has passed its check.
                     type: string
                   url:
                     description: URL of the bucket. It is empty until a bucket has
@@ -1310,8 +1348,8 @@ spec:
                 type: object
               conditions:
                 description: |-
-                  Conditions has Ready, which is true if the class is valid, and spec.bucket is usable and in use. A
-                  class with a bucket also has BucketUsable.
+                  Conditions has Ready, which is true if the class is valid, and spec.bucket, if set, is usable
+                  and in use. A class with a bucket also has BucketUsable and BucketProtected.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1493,8 +1531,9 @@ spec:
                 type: string
               fs:
                 description: |-
-                  FS is the file system with which a claim's volume is formatted in block mode. It is empty in
-                  filesystem mode, and "none" for a raw device.
+                  FS is the file system with which a volume that was provisioned for a claim is formatted in
+                  block mode, or "none" for a raw device. It is empty in filesystem mode, and for a volume that
+                  was created from annotations.
                 enum:
                 - ext4
                 - xfs
@@ -1502,8 +1541,8 @@ spec:
                 type: string
               keepFor:
                 description: |-
-                  KeepFor is how long reclaim policy Delete waits, and how long a deletion can be undone.
-                  Default: the value of the class, or 24h.
+                  KeepFor is how long the deletion of the volume can be undone, and how long reclaim Delete
+                  waits before it deletes an annotated volume. Default: the value of the class, or 24h.
                 maxLength: 24
                 type: string
                 x-kubernetes-validations:
@@ -1512,18 +1551,17 @@ spec:
                   rule: self.matches('^([0-9]{1,5}[hms])+$')
               limits:
                 description: |-
-                  Limits overrides the I/O limits of the class. It can be changed while the volume is in use. For
-                  a claim with a VolumeAttributesClass, the controller sets it.
+                  Limits overrides the I/O limits of the class; an unset field keeps the value of the class. It
+                  can be changed while the volume is in use. For a claim with a VolumeAttributesClass, the
+                  controller sets it.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -1547,8 +1585,8 @@ spec:
                   rule: self.matches('^[1-9][0-9]{0,5}[MG]i$')
               reclaim:
                 description: |-
-                  Reclaim determines what happens to the volume after its workload is deleted. Default: the
-                  value of the class, or Retain.
+                  Reclaim determines what happens to an annotated volume after its workload is deleted.
+                  Default: the value of the class, or Retain.
                 enum:
                 - Retain
                 - Delete
@@ -1556,7 +1594,8 @@ spec:
               replicas:
                 description: |-
                   Replicas is the desired number of replicas. It can be changed while the volume is in use. If
-                  it is omitted, the volume keeps its current number.
+                  it is omitted, the volume keeps its current number, except that it gets 3 with the built-in
+                  class replicated.
                 type: integer
               sharing:
                 description: Sharing is "cluster" for the volume of a ReadWriteMany
@@ -1619,17 +1658,20 @@ spec:
                   from one replica. ConfIndex restarts each time.
                 type: integer
               assignedDisk:
-                description: AssignedDisk is the disk directory that was assigned
-                  to the newest pod.
+                description: |-
+                  AssignedDisk is the disk directory that was assigned to the newest pod. It is empty if that
+                  pod has a remote mount.
                 type: string
               assignedNode:
                 description: |-
-                  AssignedNode is the node of the newest pod. While the volume has no replica, it can instead
-                  be the node whose keeper creates the first one.
+                  AssignedNode is the node of the newest pod with a local mount. It is cleared while a keeper
+                  serves remote mounts. While the volume has no replica, it can instead be the node whose
+                  keeper creates the first one or maintains a standby.
                 type: string
               avoid:
-                description: Avoid lists nodes on which the next pod would be unable
-                  to mount the volume.
+                description: |-
+                  Avoid lists the nodes that the volume's next pod is kept away from, such as a node that is
+                  not responding or whose replica is failing.
                 items:
                   type: string
                 type: array
@@ -1731,8 +1773,9 @@ spec:
                     type: string
                   unpin:
                     description: |-
-                      Unpin lists removed replicas whose pins the controller has yet to drop from the bucket. The
-                      volume's own ID stands for all pins on the snapshot that it was restored from.
+                      Unpin lists removed replicas, and former replica groups of this site, whose pins the
+                      controller has yet to drop from the bucket. The volume's own ID stands for all pins on the
+                      snapshot that it was restored from.
                     items:
                       type: string
                     type: array
@@ -1804,8 +1847,9 @@ spec:
                 format: int64
                 type: integer
               copies:
-                description: Copies is the number of in-sync replicas and the desired
-                  number, such as "3/3".
+                description: |-
+                  Copies is the number of in-sync replicas and the desired number, such as "3/3". It does not
+                  count a witness.
                 type: string
               diskTags:
                 description: DiskTags is diskTags of the class, by which nodes choose
@@ -1829,8 +1873,9 @@ spec:
                 format: int64
                 type: integer
               format:
-                description: Format is the newest format version that all members
-                  can read. No member writes a newer one.
+                description: |-
+                  Format is the newest format version that all members have reported they can read. It never
+                  decreases, and no member writes a newer one.
                 type: integer
               fsType:
                 description: 'FSType is the file system of a formatted block volume:
@@ -1895,8 +1940,8 @@ spec:
                     type: integer
                   nodes:
                     description: |-
-                      Nodes lists the nodes that may change the Volume: those of its replicas, and those of the pods that
-                      use it or are about to.
+                      Nodes lists the nodes that may change the Volume: those of its members and its garbage, and
+                      those of the pods that use it or are about to.
                     items:
                       type: string
                     type: array
@@ -1941,7 +1986,7 @@ spec:
               id:
                 description: |-
                   ID identifies the volume to its replicas and its encryption key. It is preserved when the
-                  object is restored from a backup.
+                  volume is undeleted, or when a node recreates a lost object.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
@@ -1972,14 +2017,12 @@ spec:
                   class and the installation.
                 properties:
                   bandwidth:
-                    description: |-
-                      Bandwidth is the bytes read and written per second, as a whole number of Mi or Gi. Unset means no
-                      limit.
+                    description: Bandwidth is the bytes read and written per second,
+                      as a whole number of Mi or Gi.
                     pattern: ^[1-9][0-9]{0,5}[MG]i$
                     type: string
                   iops:
                     description: IOPS is the number of reads and changes per second.
-                      Unset means no limit.
                     format: int64
                     maximum: 100000000
                     minimum: 100
@@ -2001,8 +2044,9 @@ spec:
                       description: Disk is the disk directory on that node.
                       type: string
                     filled:
-                      description: Filled is set once a learner has been fully rebuilt
-                        and verified.
+                      description: |-
+                        Filled is set once a learner has been fully rebuilt and verified. The first members of a
+                        replica group have it from the start.
                       type: boolean
                     lost:
                       description: Lost is set if the replica's disk is permanently
@@ -2055,8 +2099,9 @@ spec:
                   a later namespace with the same name.
                 type: string
               nodes:
-                description: Nodes lists the desired nodes of the replicas and the
-                  witness.
+                description: |-
+                  Nodes lists the desired nodes of the replicas and the witness. It is empty while the volume
+                  does not use the multi-replica protocol.
                 items:
                   type: string
                 type: array
@@ -2067,8 +2112,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: Operation is the clone, import, restore, revert, move,
-                  promotion or demotion in progress.
+                description: |-
+                  Operation is the long-running operation in progress. If there are several, it is the one that
+                  limits the volume most.
                 properties:
                   cancel:
                     description: Cancel is the command that cancels the operation.
@@ -2088,8 +2134,9 @@ spec:
                       number of steps, such as "2/4".
                     type: string
                   target:
-                    description: Target is the dataSource, snapshot, time or node
-                      that the operation is about.
+                    description: |-
+                      Target is the dataSource, snapshot, time or followed volume that the operation is about. For
+                      a move, it names both nodes.
                     type: string
                   waitingFor:
                     description: WaitingFor is what must happen before the next step,
@@ -2098,11 +2145,12 @@ spec:
                 type: object
               ownerNode:
                 description: OwnerNode is the node of the sidecar or keeper that owns
-                  the volume.
+                  the volume, or last owned it.
                 type: string
               ownerPod:
-                description: OwnerPod is the pod that was last granted the volume.
-                  It may have ended.
+                description: |-
+                  OwnerPod is the pod that was last granted the volume. It may have ended. A volume with
+                  sharing "cluster" has none.
                 type: string
               ownerSettings:
                 description: |-
@@ -2116,8 +2164,9 @@ spec:
                   from it.
                 type: string
               phase:
-                description: Phase is empty until the first replicas exist, and then
-                  Bootstrapping, Ready or Deleted.
+                description: |-
+                  Phase is empty until the first replicas exist, and then Bootstrapping, Ready or Deleted. It
+                  is empty again once the volume has become a standby.
                 type: string
               proposedBy:
                 description: ProposedBy is the node that has created the object, until
@@ -2132,8 +2181,8 @@ spec:
                 additionalProperties:
                   type: string
                 description: |-
-                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it records a failure
-                  only after 15 seconds.
+                  ReplicaStates has the state of each member, by its replica ID. Like Copies, it usually
+                  records a failure only after 15 seconds.
                 type: object
               replicas:
                 description: Replicas is the number of replicas that the volume is
@@ -2208,8 +2257,9 @@ spec:
                     type: array
                 type: object
               reverts:
-                description: Reverts counts the requests to revert the volume, including
-                  those that failed.
+                description: |-
+                  Reverts counts the requests to revert the volume that had the expected number, including
+                  those that failed. Only the Volume with the request counts it.
                 type: integer
               source:
                 description: Source is the claim's dataSource, for as long as the
@@ -2244,8 +2294,8 @@ spec:
                     type: integer
                   volume:
                     description: |-
-                      Volume is set instead for a clone without a bucket. It names the Volume whose replica the
-                      keeper on status.assignedNode copies.
+                      Volume is set instead if a class has no bucket, or the source is superseded. It names the
+                      Volume whose replica the keeper on status.assignedNode copies.
                     type: string
                 type: object
               standby:
@@ -2253,14 +2303,16 @@ spec:
                   can have the volume, too.
                 properties:
                   accepted:
-                    description: Accepted is the request that is being carried out.
+                    description: Accepted is the request for a promotion that is being
+                      carried out.
                     type: string
                   activeSite:
                     description: ActiveSite is the site that the bucket names.
                     type: string
                   activeState:
-                    description: 'ActiveState is the state of that site: active, released,
-                      promoting or unknown.'
+                    description: |-
+                      ActiveState is the state of that site: active, released, promoting or unknown. It is cleared
+                      when a periodic read of the bucket fails.
                     type: string
                   activeToken:
                     description: ActiveToken is the token of that site.
@@ -2304,8 +2356,9 @@ spec:
                         type: boolean
                     type: object
                   lagSeconds:
-                    description: LagSeconds was the time since RecoverableUntil at
-                      the last update, or 0 if the volume was released.
+                    description: |-
+                      LagSeconds was the time since RecoverableUntil at the last update, or 0 if the volume was
+                      released. It is set only in the role Standby.
                     format: int64
                     type: integer
                   message:
@@ -2367,15 +2420,19 @@ spec:
                 description: Summary is what `kubectl get volumes` prints.
                 properties:
                   node:
-                    description: Node is the node of Pod.
+                    description: |-
+                      Node is the node of Pod. With sharing "cluster", it is the node of the keeper that owns the
+                      volume.
                     type: string
                   nodes:
-                    description: Nodes lists the nodes that have a replica, separated
-                      by commas.
+                    description: Nodes lists the nodes that have a replica or the
+                      witness, separated by commas.
                     type: string
                   pod:
-                    description: Pod is the pod that uses the volume. Unlike ownerPod,
-                      it is empty once that pod has ended.
+                    description: |-
+                      Pod is the pod that uses the volume. Unlike ownerPod, it is cleared a few seconds after that
+                      pod has ended. With sharing "cluster", it is the first client and the number of others, as in
+                      "web-0,+2".
                     type: string
                   size:
                     description: Size is spec.size as a quantity, such as 8Gi.
@@ -2383,18 +2440,20 @@ spec:
                   state:
                     description: |-
                       State is Pending, Ready, Degraded (it works with fewer replicas than wanted), Unavailable (no
-                      quorum is confirmed), Reverting, Terminating, Deleted, or standby.role unless that is Active.
-                      Unlike the phase, it follows the replicas' health.
+                      quorum is confirmed, or writes are blocked), Reverting, Terminating, Deleted, or standby.role
+                      unless that is Active. Unlike the phase, it follows the replicas' health.
                     type: string
                 type: object
               survivor:
-                description: Survivor is the replica that continues alone after an
-                  administrator accepted data loss.
+                description: |-
+                  Survivor is the replica that continues alone after an administrator accepted data loss. It is
+                  cleared once that replica has done so.
                 type: string
               used:
                 description: |-
-                  Used is the percentage of the volume's size that is in use. It is at most a minute old while
-                  a pod uses the volume.
+                  Used is the percentage of the volume's size that is in use. It changes at most every 30
+                  seconds, and keeps its last value while no pod uses the volume. Raw devices and volumes with
+                  engine local are not measured.
                 type: string
               usedInodes:
                 description: UsedInodes is the percentage of the volume's inodes that
@@ -2430,8 +2489,9 @@ spec:
                 type: string
               workload:
                 description: |-
-                  Workload is the KIND/NAME of the workload that creates the volume's pods. It is empty for
-                  kinds that are not built into Kubernetes.
+                  Workload is the KIND/NAME of the workload that creates the pods of an annotated volume. It is
+                  empty for a claim, for a ReplicaSet without a Deployment, and for controllers outside the API
+                  groups apps and batch.
                 type: string
               zones:
                 additionalProperties:
