@@ -2,7 +2,7 @@
 # See docs/use/block.md.
 #
 #     make dev F=examples/block.yaml     # mounted at .remora-dev/pods/build-0/data
-#     kubectl remora class allow-block default NAMESPACE
+#     kubectl remora class allow-block replicated NAMESPACE
 #     kubectl apply -f examples/block.yaml
 apiVersion: apps/v1
 kind: StatefulSet
