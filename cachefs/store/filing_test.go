@@ -241,7 +241,7 @@ func TestWrongSealsAreDetected(t *testing.T) {
 func TestScrubReadsSealsFromTheDisk(t *testing.T) {
 	_, _, r := withChunks(t, 1, false)
 	r.checkpoint() // the seals stay in memory
-	r.store.MayBeReplaced()
+	r.store.SetReplaceable(true)
 	require.NoError(t, r.fs.Flip(sealPath, 5000, 1))
 	_, err := r.store.Scrubber.Scrub(t.Context(), nil, 0, func(store.Want) error { return nil })
 	require.ErrorIs(t, err, sealfile.ErrMismatch)
@@ -251,7 +251,7 @@ func TestScrubReadsSealsFromTheDisk(t *testing.T) {
 func TestUnreadableSealsAreRepairedOnlyOnAWorkingDisk(t *testing.T) {
 	v, owner, r := withChunks(t, 3, false)
 	r.restart(v)
-	r.store.MayBeReplaced()
+	r.store.SetReplaceable(true)
 	var rewritten, writable atomic.Bool
 	r.fs.Watch(&faultfs.Hooks{Before: func(op *faultfs.Op) error {
 		switch badPage := strings.HasSuffix(op.Path, sealPath) && op.Off < 4096 && !rewritten.Load(); {

@@ -36,7 +36,7 @@ type metaDB struct {
 	cursors  atomic.Pointer[cursors]
 	readOnly bool // set for a frozen state
 
-	replaceable    atomic.Bool   // set by Config.Replaceable or Store.MayBeReplaced
+	replaceable    atomic.Bool   // set by Config.Replaceable or Store.SetReplaceable
 	uncheckedBytes atomic.Uint64 // bytes committed since the last check of Pebble's backlog
 	sampler        sampler
 	compactions    *compactionScheduler

@@ -280,8 +280,8 @@ func (s *Store) Scan(lower, upper []byte, visit func(key, value []byte) error) e
 	return s.db.scan(lower, upper, visit)
 }
 
-// MayBeReplaced records that a peer now also has the state (see Config.Replaceable).
-func (s *Store) MayBeReplaced() { s.db.replaceable.Store(true) }
+// SetReplaceable changes Config.Replaceable, as peers join and leave.
+func (s *Store) SetReplaceable(to bool) { s.db.replaceable.Store(to) }
 
 // Stopped reports whether the store has stopped after an error. Writes then return that error.
 func (s *Store) Stopped() bool { return s.failure() != nil }

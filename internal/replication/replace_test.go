@@ -182,6 +182,21 @@ func TestCorruptLastReplica(t *testing.T) {
 	}
 }
 
+// TestCorruptionDoesNotStopTheLastReplica checks that the intact data stays readable once the peers have left.
+func TestCorruptionDoesNotStopTheLastReplica(t *testing.T) {
+	c := newWrittenTrio(t)
+	n := c.nodes[1]
+	n.stop() // flush the metadata to files
+	n.start(nil)
+	n.own(false)
+	c.shrinkTo(n, func() {})
+	require.NotZero(t, n.rotMeta(".sst"))
+	s := n.group.Store()
+	require.ErrorIs(t, s.Scan([]byte{0}, []byte{meta.LocalPrefix}, func([]byte, []byte) error { return nil }), store.ErrCorrupt)
+	require.False(t, s.Stopped())
+	n.crash()
+}
+
 // TestCorruptionAfterStateTransfer corrupts a replica's metadata after a state transfer but before
 // its first checkpoint. The salts of the owners that started while the replica was down must
 // already be in the salts file, or the replica could not decrypt its journal and start.

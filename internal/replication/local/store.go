@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"github.com/remora-storage/remora/cachefs/store"
 )
 
@@ -11,8 +13,16 @@ import (
 func (r *Replica) StoreConfig() store.Config {
 	c := r.StoreOptions
 	c.FS, c.Dir, c.Keys, c.Logger = r.FS, r.Dir.Path(), r.Keys, r.Logger
-	c.Checkpoint, c.Replaceable = r.Dir.Checkpoint(), r.Dir.GroupState().Members != nil
+	var conf pb.ConfState
+	members := r.Dir.GroupState().Members
+	c.Checkpoint, c.Replaceable = r.Dir.Checkpoint(), members != nil && conf.Unmarshal(members) == nil && !r.IsOnlyMember(&conf)
 	return c
+}
+
+// IsOnlyMember reports whether a membership has no peer that could repair this replica. Corruption must then
+// not stop the store, so that the other data stays readable.
+func (r *Replica) IsOnlyMember(conf *pb.ConfState) bool {
+	return len(conf.Voters) == 1 && conf.Voters[0] == r.ID && len(conf.Learners)+len(conf.VotersOutgoing) == 0
 }
 
 // OpenStore opens the store. If a state transfer was interrupted, or the store is corrupt and can

@@ -122,6 +122,9 @@ func (l *Log) process() {
 	if l.Membership.announcement() != before {
 		l.Membership.announce()
 	}
+	if s := l.replica.Store(); s != nil && !l.core.Alone() {
+		s.SetReplaceable(!l.replica.IsOnlyMember(l.core.Members()))
+	}
 	l.liveness.acknowledgeDecided()
 	l.spans.watchGroup(l.core)
 	l.Owner.checkFence()

@@ -120,7 +120,6 @@ func (m *Membership) OpenToOthers() (opened bool, err error) {
 	if err := l.core.Open(); err != nil {
 		return false, err
 	}
-	l.replica.Store().MayBeReplaced()
 	l.process()
 	l.cfg.Disk.RequestCommit(true)
 	return true, nil
