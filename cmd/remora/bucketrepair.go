@@ -113,6 +113,10 @@ func (r *repairFlags) write(w io.Writer, name string, findings []bucketrepair.Fi
 				"its manifest back and repeat the repair before %s\n", name, f.WithoutManifest,
 				time.Now().Add(r.hold+catalogue.Grace/2).Format(time.DateTime))
 		}
+		if f.Unfinished != 0 {
+			plain.Fprintf(w, "%s: snapshot %d has packs but no manifest, and counts as an unfinished upload; if its manifest "+
+				"was lost, put it back and repeat the repair before the volume's next snapshot\n", name, f.Unfinished)
+		}
 		switch {
 		case r.dryRun:
 		case strings.HasSuffix(f.Object, "/catalogue") && r.hold > 0:

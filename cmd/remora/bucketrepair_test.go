@@ -145,6 +145,24 @@ func TestManifestIsPutBackAfterARepair(t *testing.T) {
 	}
 }
 
+func TestTheNewestManifestIsPutBackAfterARepair(t *testing.T) {
+	const key = "v/uid/snapshot/2"
+	b := withOneFile(t, 20<<10)
+	b.addFile(20 << 10)
+	b.store("second", false)
+	manifest := b.end.Object(key)
+	require.NoError(t, b.end.Delete(t.Context(), key))
+	require.NoError(t, b.end.Delete(t.Context(), "v/uid/catalogue"))
+	require.Contains(t, b.succeeds("bucket", "repair", backedVolume), "snapshot 2 has packs but no manifest")
+
+	b.replace(key, manifest)
+	b.succeeds("bucket", "repair", backedVolume)
+	b.addFile(20 << 10)
+	b.store("third", false)
+	b.succeeds("bucket", "gc", backedVolume, "--now")
+	require.Contains(t, b.succeeds("bucket", "verify", backedVolume), "@2: ok")
+}
+
 // TestRepairOfOlderManifests rebuilds a catalog from manifests of an older release, which lack the
 // fields that duplicate the catalog.
 func TestRepairOfOlderManifests(t *testing.T) {

@@ -52,6 +52,8 @@ type Finding struct {
 	// WithoutManifest lists the snapshots that a rebuilt catalog omits although packs of them exist.
 	// Either they were deleted, or their manifests are lost.
 	WithoutManifest []pack.Number `json:"withoutManifest,omitempty"`
+	// Unfinished is the newest snapshot, if it has packs but no manifest. The next upload replaces it.
+	Unfinished pack.Number `json:"unfinished,omitempty"`
 }
 
 // Run repairs a volume's objects and returns the problems that it found. They are fixed unless
@@ -113,7 +115,8 @@ func (r *repair) repairCatalogue(ctx context.Context) (_ *pack.Catalogue, err er
 	} else if err != nil {
 		return nil, err
 	}
-	r.findings = append(r.findings, Finding{Object: key, Problem: problem, WithoutManifest: r.withoutManifest(c)})
+	r.findings = append(r.findings, Finding{Object: key, Problem: problem, WithoutManifest: r.withoutManifest(c),
+		Unfinished: unfinished(c)})
 	return c, nil
 }
 

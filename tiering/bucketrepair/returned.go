@@ -27,7 +27,7 @@ func (r *repair) findReturned(ctx context.Context, c *pack.Catalogue) (returned 
 	}
 	for _, n := range r.objects.manifests {
 		s := c.Find(n)
-		if deleted[n] || s != nil && (s.Phase != pack.Stored || !s.Time.IsZero()) {
+		if deleted[n] || s != nil && s.Phase == pack.Stored && !s.Time.IsZero() {
 			continue
 		}
 		m, err := r.Source.Manifest(ctx, n)
@@ -37,7 +37,9 @@ func (r *repair) findReturned(ctx context.Context, c *pack.Catalogue) (returned 
 		if err != nil {
 			return nil, err
 		}
-		if !m.Time.IsZero() && r.hasPacks(c, m) {
+		// An upload's own entry is not newer than its manifest, but that of addUnfinished is.
+		uploading := s != nil && s.Phase != pack.Stored && !m.Time.Before(s.Time)
+		if !uploading && !m.Time.IsZero() && r.hasPacks(c, m) {
 			returned = append(returned, n)
 		}
 	}
@@ -71,4 +73,12 @@ func (r *repair) withoutManifest(c *pack.Catalogue) (numbers []pack.Number) {
 		}
 	}
 	return slices.Compact(numbers)
+}
+
+// unfinished returns the number of the unfinished upload in a rebuilt catalog, or 0.
+func unfinished(c *pack.Catalogue) pack.Number {
+	if s := c.Find(c.Numbers); s != nil && s.Phase == pack.Uploading {
+		return s.Number
+	}
+	return 0
 }
