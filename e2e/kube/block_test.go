@@ -85,11 +85,11 @@ func TestBlockRepair(t *testing.T) {
 			s.apply(manifest)
 			p := s.ready("db-0")
 			s.kubectl("exec", "db-0", "-c", "app", "--", "sh", "-ec", "echo mine >/data/file; sync")
-			// While the file system is mounted, the kernel would rewrite its superblock, but not its root directory.
-			s.nodeShell(p.Spec.NodeName, fmt.Sprintf(`set -e
-				mount=$(awk '$3 == "ext4" && $1 ~ /loop/ && $2 ~ /%s/ {print $1, $2; exit}' /proc/mounts)
-				fsfreeze -f ${mount#* }; fsfreeze -u ${mount#* }
-				debugfs -w -R 'sif <8> mode 0' ${mount%% *}; blockdev --flushbufs ${mount%% *}`, p.UID))
+			// At the unmount, the kernel would rewrite the superblock, but not the root directory's inode.
+			s.nodeShell(p.Spec.NodeName, fmt.Sprintf(`set -eu
+				backing=$(echo /var/lib/kubelet/pods/%s/volumes/*/*/.mount.disk); mount=${backing%%/*}/mount
+				fsfreeze -f $mount; fsfreeze -u $mount
+				debugfs -w -R 'sif <2> mode 0100755' $backing/disk; sync $backing/disk`, p.UID))
 			s.kubectl("delete", "pod", "db-0")
 
 			var disk []string
