@@ -107,7 +107,7 @@ func TestBlockRepair(t *testing.T) {
 			require.Zero(t, restarts(s.pod("db-0"), "remora"))
 			s.kubectl("delete", "pod", "db-0")
 			s.ready("db-0")
-			require.Contains(t, s.kubectl("exec", "db-0", "-c", "app", "--", "cat", "/data/file"), "mine")
+			require.Contains(t, s.kubectl("exec", "db-0", "-c", "app", "--", "grep", "-r", "mine", "/data/lost+found"), ":mine")
 		})
 	}
 }
