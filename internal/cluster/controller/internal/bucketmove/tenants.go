@@ -1,6 +1,7 @@
 package bucketmove
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,12 +13,6 @@ import (
 	"github.com/remora-storage/remora/volume/needs"
 	"github.com/remora-storage/remora/webhook/spec"
 )
-
-// readNeeds returns what the classes are needed for, according to the API server.
-func (j *job) readNeeds(ctx context.Context) (*needs.Set, error) {
-	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
-	return needs.Derive(objects), err
-}
 
 // skipsCopy reports whether the classes switch without a copy. Cold data is always copied, because the
 // volumes would lose data if the administrator's copy were incomplete. A site with standbys leaves only a
@@ -31,8 +26,8 @@ func (j *job) skipsCopy(ctx context.Context) (bool, error) {
 			return false, refusal
 		}
 	}
-	set, err := j.readNeeds(ctx)
-	return !slices.ContainsFunc(set.Classes, func(need needs.Class) bool {
+	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
+	return !slices.ContainsFunc(needs.Derive(objects).Classes, func(need needs.Class) bool {
 		return need.Use == needs.UseColdData && slices.Contains(j.classes, need.Name)
 	}), err
 }
@@ -72,7 +67,14 @@ func (j *job) users(ctx context.Context) (moving, staying map[string]string, _ e
 			staying[namespace] = max(staying[namespace], class)
 		}
 	}
-	set, err := j.readNeeds(ctx)
+	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
+	for _, t := range objects.Tombstones {
+		// A purge releases the volume's pins only in the bucket of its class. A copy would keep them forever.
+		if o := t.Volume; t.Purge && (o.Status.Cold.Bound() || o.Status.Source.Class != "") {
+			note(o.Namespace, cmp.Or(o.Status.Cold.Class, o.Spec.Class))
+		}
+	}
+	set := needs.Derive(objects)
 	for _, need := range set.Classes {
 		note(need.By.Namespace, need.Name)
 	}

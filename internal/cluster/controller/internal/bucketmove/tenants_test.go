@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/scheme"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -18,14 +19,18 @@ import (
 	"github.com/remora-storage/remora/volume"
 )
 
-func TestASiteWithStandbysLeavesOnlyALostBucket(t *testing.T) {
+func newAPI(t *testing.T, objects ...client.Object) client.Client {
 	kinds := runtime.NewScheme()
 	add := runtime.NewSchemeBuilder(scheme.AddToScheme, v1alpha1.AddToScheme, snapv1.AddToScheme, groupv1.AddToScheme)
 	require.NoError(t, add.AddToScheme(kinds))
+	return fake.NewClientBuilder().WithScheme(kinds).WithObjects(objects...).Build()
+}
+
+func TestASiteWithStandbysLeavesOnlyALostBucket(t *testing.T) {
 	o := volume.NewObject("shop", "data", "dr", 1<<30, 1)
 	o.Status.Standby.Role = v1alpha1.SiteActive
 	var outage error
-	j := &job{classes: []string{"dr"}, confirmed: true, Live: fake.NewClientBuilder().WithScheme(kinds).Build(),
+	j := &job{classes: []string{"dr"}, confirmed: true, Live: newAPI(t),
 		State:  func() *rules.State { return &rules.State{Volumes: []*v1alpha1.VolumeObject{o}} },
 		Access: &access.Client{ListTenants: func(context.Context, volume.BucketRef) ([]string, error) { return nil, outage }}}
 	_, err := j.skipsCopy(t.Context())
@@ -35,4 +40,19 @@ func TestASiteWithStandbysLeavesOnlyALostBucket(t *testing.T) {
 	skip, err := j.skipsCopy(t.Context())
 	require.NoError(t, err)
 	require.True(t, skip)
+}
+
+func TestANamespaceWithAnUnfinishedPurgeStaysWithItsClass(t *testing.T) {
+	first := v1alpha1.BucketSpec{URL: "s3://first"}
+	o := volume.NewObject("lab", "clone", "staying", 1<<30, 1)
+	o.Status.ID, o.Status.Cold = "id", v1alpha1.ColdStatus{Class: "staying", Bucket: first.URL}
+	state := &rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{"staying": {Bucket: first}}}
+	j := &job{classes: []string{"moving"}, from: first, State: func() *rules.State { return state },
+		Live: newAPI(t, volume.Tombstone{Volume: o, Purge: true}.ConfigMap("")),
+		Access: &access.Client{ListTenants: func(context.Context, volume.BucketRef) ([]string, error) {
+			return []string{"lab", "shop"}, nil
+		}}}
+	tenants, err := j.selectTenants(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []string{"shop"}, tenants)
 }
