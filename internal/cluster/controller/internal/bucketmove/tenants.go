@@ -70,7 +70,7 @@ func (j *job) users(ctx context.Context) (moving, staying map[string]string, _ e
 	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
 	for _, t := range objects.Tombstones {
 		// A purge releases the volume's pins only in the bucket of its class. A copy would keep them forever.
-		if o := t.Volume; t.Purge && (o.Status.Cold.Bound() || o.Status.Source.Class != "") {
+		if o := t.Volume; t.Purge && (o.Status.Cold.Bound() || volume.HasOrigin(o)) {
 			note(o.Namespace, cmp.Or(o.Status.Cold.Class, o.Spec.Class))
 		}
 	}
