@@ -1,7 +1,11 @@
 package e2e
 
 import (
+	"bytes"
+	"errors"
 	"flag"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
@@ -102,10 +106,32 @@ func TestGrowsWithoutARestart(t *testing.T) {
 		marks, _ := filepath.Glob(filepath.Join(i.dir, "nodes/*/*/*/replicas/*/retired"))
 		return len(marks) == 2**resizes
 	}, startLimit, 100*time.Millisecond)
-	file := filepath.Join(filepath.Dir(pg.data), "more")
-	i.program("", nil, "dd", "if=/dev/zero", "of="+file, "bs=64k", "count=640", "conv=fsync").run(5 * time.Minute)
+	i.recycleJournal("node-1", filepath.Join(filepath.Dir(pg.data), "more"))
 	i.stop()
 	require.Contains(t, remora("check", "-v", i.dir), "removed from its replica group")
+}
+
+// recycleJournal writes to a file until a node has released all journal segments that it has now. It writes
+// small blocks backward, because the data of a stream bypasses the journal.
+func (i *instance) recycleJournal(node, file string) {
+	t := i.t
+	segments, _ := filepath.Glob(filepath.Join(i.dir, "nodes", node, "*/*/journal/*.seg"))
+	require.NotEmpty(t, segments)
+	f, err := os.Create(file)
+	require.NoError(t, err)
+	defer f.Close()
+	block := bytes.Repeat([]byte{1}, 4096)
+	for written := 0; ; written++ { // in units of 4 MiB
+		if _, err := os.Stat(segments[len(segments)-1]); errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+		require.Less(t, written, 512, "the removed replicas hold back the journal")
+		for at := int64(1023); at >= 0; at-- {
+			_, err := f.WriteAt(block, at*4096)
+			require.NoError(t, err)
+		}
+		require.NoError(t, f.Sync())
+	}
 }
 
 // voters waits until the pod's volume has exactly n replicas, all of them in-sync voters.
