@@ -44,15 +44,23 @@ func TestASiteWithStandbysLeavesOnlyALostBucket(t *testing.T) {
 
 func TestANamespaceWithAnUnfinishedPurgeStaysWithItsClass(t *testing.T) {
 	first := v1alpha1.BucketSpec{URL: "s3://first"}
-	o := volume.NewObject("lab", "clone", "staying", 1<<30, 1)
-	o.Status.ID, o.Status.Cold = "id", v1alpha1.ColdStatus{Class: "staying", Bucket: first.URL}
 	state := &rules.State{Classes: map[string]v1alpha1.VolumeClassSpec{"staying": {Bucket: first}}}
-	j := &job{classes: []string{"moving"}, from: first, State: func() *rules.State { return state },
-		Live: newAPI(t, volume.Tombstone{Volume: o, Purge: true}.ConfigMap("")),
-		Access: &access.Client{ListTenants: func(context.Context, volume.BucketRef) ([]string, error) {
-			return []string{"lab", "shop"}, nil
-		}}}
-	tenants, err := j.selectTenants(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, []string{"shop"}, tenants)
+	listed := func(context.Context, volume.BucketRef) ([]string, error) { return []string{"lab", "shop"}, nil }
+	for name, c := range map[string]struct {
+		status v1alpha1.VolumeObjectStatus
+		want   []string
+	}{
+		"cold data": {v1alpha1.VolumeObjectStatus{Cold: v1alpha1.ColdStatus{Class: "staying", Bucket: first.URL}}, []string{"shop"}},
+		"a source":  {v1alpha1.VolumeObjectStatus{Source: v1alpha1.SourceStatus{Kind: v1alpha1.SourceClaim}}, []string{"shop"}},
+		"no pins":   {v1alpha1.VolumeObjectStatus{}, []string{"lab", "shop"}},
+	} {
+		o := volume.NewObject("lab", "clone", "staying", 1<<30, 1)
+		o.Status = c.status
+		o.Status.ID = "id"
+		j := &job{classes: []string{"moving"}, from: first, State: func() *rules.State { return state },
+			Live: newAPI(t, volume.Tombstone{Volume: o, Purge: true}.ConfigMap("")), Access: &access.Client{ListTenants: listed}}
+		tenants, err := j.selectTenants(t.Context())
+		require.NoError(t, err, name)
+		require.Equal(t, c.want, tenants, name)
+	}
 }
