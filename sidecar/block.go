@@ -181,20 +181,17 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 	o := v.binding.Object()
 	r := block.Request{Op: op, FSType: v.spec.FSType, Size: o.Size}
 	switch op {
-	case block.Mount:
-		rule := v.pendingFSGroup()
-		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
 	case block.Freeze:
 		v.growth.setFrozen(true)
 	case block.Thaw:
 		defer v.growth.setFrozen(false)
 	}
 	r.Dirty = block.DirtyLimit(os.DirFS("/")) / int64(max(len(v.s.volumes)+len(v.s.remotes), 1))
-	defer v.limiter.Suspend()() // a format, a check or a freeze must not run into its timeout
+	defer v.suspendLimits()() // the operation must not run into its timeout, or the pod's grace period
 	end := v.s.blocks.begin(ctx, o.Name, op)
 	defer func() { end(err) }()
 	for {
-		err := v.client.Disk(ctx, v.s.socket(v.s.cfg.Holder), r)
+		err := v.requestDiskOp(ctx, r)
 		if err == nil {
 			return nil
 		}
@@ -208,6 +205,17 @@ func (v *volume) RunDiskOp(ctx context.Context, op block.Op) (err error) {
 		case <-time.After(pluginRetryInterval):
 		}
 	}
+}
+
+func (v *volume) requestDiskOp(ctx context.Context, r block.Request) error {
+	if r.Op == block.Mount {
+		rule, err := v.pendingDiskFSGroup(ctx)
+		if err != nil {
+			return err
+		}
+		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
+	}
+	return v.client.Disk(ctx, v.s.socket(v.s.cfg.Holder), r)
 }
 
 // untilUnmounted returns a context that is canceled only after ctx is canceled and the block

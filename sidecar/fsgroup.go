@@ -12,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/disk"
+	"github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/internal/fsgroup"
 	"github.com/remora-storage/remora/sidecar/session/holder"
 )
@@ -29,7 +30,7 @@ func (v *volume) pendingFSGroup() fsgroup.Rule {
 	if rule == (fsgroup.Rule{}) || v.skipsFSGroup() || v.spec.Raw() {
 		return fsgroup.Rule{}
 	} else if v.hosted == nil { // a remote mount has no directory
-		if v.groupApplied.Load() || v.client.State != holder.Fresh {
+		if v.groupApplied.Load() {
 			return fsgroup.Rule{}
 		}
 		return rule
@@ -43,6 +44,23 @@ func (v *volume) pendingFSGroup() fsgroup.Rule {
 		return fsgroup.Rule{}
 	}
 	return rule
+}
+
+// pendingDiskFSGroup is pendingFSGroup for a block volume. A remote mount has no fsGroupFile, so a
+// restarted sidecar checks whether its predecessor has mounted the disk, which includes the walk.
+func (v *volume) pendingDiskFSGroup(ctx context.Context) (fsgroup.Rule, error) {
+	rule := v.pendingFSGroup()
+	if rule == (fsgroup.Rule{}) || v.hosted != nil || v.client.Unused() || v.foundUnmounted.Load() {
+		return rule, nil
+	}
+	usage, err := v.client.DiskUsage(ctx, v.s.socket(v.s.cfg.Holder))
+	if err != nil && !errors.As(err, new(*holder.RefusedError)) {
+		return fsgroup.Rule{}, err
+	} else if err != nil || usage != (block.Usage{}) {
+		return fsgroup.Rule{}, nil
+	}
+	v.foundUnmounted.Store(true)
+	return rule, nil
 }
 
 // markFSGroupApplied writes fsGroupFile. The file is not synced: after a power failure the pod

@@ -85,3 +85,12 @@ func (m limitMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 }
+
+// suspendLimits lifts the I/O limits of a block volume until resume is called. Those of a remote
+// mount are applied by its owner.
+func (v *volume) suspendLimits() (resume func()) {
+	if owner := v.remote.Load(); owner != nil {
+		return owner.SuspendLimits()
+	}
+	return v.limiter.Suspend()
+}

@@ -70,6 +70,9 @@ type volume struct {
 	ready bool   // group and fs are set and no longer change
 
 	groupApplied atomic.Bool // this process has applied fsGroup to the disk of a remote mount
+	// foundUnmounted means that this process has found that disk unmounted, so fsGroup remains due
+	// after a mount whose walk fails.
+	foundUnmounted atomic.Bool
 
 	beganEpoch bool // the replica's log has been given an Owner record
 	leftOpen   bool // close timed out on requests in flight and left everything open

@@ -156,6 +156,9 @@ func (k *call) executeOnce(op *operation) error {
 	if !validName(k.Name, k.Op) || !validName(k.ToName, k.Op) {
 		return syscall.EINVAL
 	}
+	if limiter := k.c.s.cfg.Limiter; k.Flags&liftLimits != 0 && k.Op.accessesDisk() && k.onDisk() && limiter != nil {
+		defer limiter.Suspend()()
+	}
 	if err := k.admit(op); err != nil {
 		return err
 	}

@@ -67,6 +67,7 @@ type Client struct {
 	hits, requests prometheus.Counter
 	recalled       atomic.Pointer[func(meta.Ino)]   // see OnRecall
 	withdrawn      atomic.Pointer[func(Withdrawal)] // see OnWithdrawal
+	suspensions    atomic.Int32                     // see SuspendLimits
 
 	mu        sync.Mutex
 	link      *link         // nil while there is no attached connection
@@ -195,7 +196,7 @@ func (c *Client) Do(r *Request) (reply Reply, err error) {
 			}
 		}()
 	}
-	r.delivered = c.takeDelivered()
+	r.Flags, r.delivered = r.Flags|c.limitFlag(r.Op), c.takeDelivered()
 	for {
 		l, err := c.await(c.ctx)
 		if err != nil {

@@ -75,3 +75,19 @@ func (d *Disk) change(c *cachefs.Caller, q *Request) error {
 
 // Flush returns nil, because each write was durable before its reply.
 func (*Disk) Flush(context.Context, *telemetry.IO) error { return nil }
+
+// SuspendLimits has the owner lift the I/O limits of a disk while it executes the requests that are
+// sent until resume is called.
+func (c *Client) SuspendLimits() (resume func()) {
+	c.suspensions.Add(1)
+	return func() { c.suspensions.Add(-1) }
+}
+
+func (c *Client) limitFlag(op Op) uint32 {
+	if op.accessesDisk() && c.suspensions.Load() > 0 {
+		return liftLimits
+	}
+	return 0
+}
+
+func (op Op) accessesDisk() bool { return op == OpRead || op == OpWrite || op == OpFallocate }

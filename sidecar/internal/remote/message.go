@@ -72,6 +72,9 @@ const (
 	WriteUnfinished              // an append through Lock.Handle that the next one may continue; see rule 5 in uses.go
 )
 
+// liftLimits is a flag of OpRead, OpWrite and OpFallocate on a disk; see Client.SuspendLimits.
+const liftLimits = 128
+
 // ListChanges is the flag of OpTestLock, OpSetLock and OpWaitLock that asks for the files whose content other clients
 // have changed since the position in Offset. See Reply.Changes.
 const ListChanges = 1

@@ -32,7 +32,7 @@ func (c *Client) StartWrite(r *Request) (*PendingWrite, error) {
 	if c.window.acquire(c.ctx, r) != nil {
 		return nil, context.Cause(c.ctx)
 	}
-	r.Flags, r.delivered = r.Flags|writeInOrder, c.takeDelivered()
+	r.Flags, r.delivered = r.Flags|writeInOrder|c.limitFlag(r.Op), c.takeDelivered()
 	w := &PendingWrite{c: c, r: r}
 	c.pipeline.mu.Lock()
 	defer c.pipeline.mu.Unlock()

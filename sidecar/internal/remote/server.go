@@ -34,6 +34,8 @@ const (
 type Limiter interface {
 	Limited() bool
 	Wait(done <-chan struct{}, io *telemetry.IO, bytes int64, changes bool)
+	// Suspend lifts the limits, also for requests that are waiting, until resume is called.
+	Suspend() (resume func())
 }
 
 // ServerConfig configures a Server. The functions are called concurrently.

@@ -33,6 +33,7 @@ type world struct {
 	syncWrites bool                        // of new owners
 	disk       meta.Ino                    // if not 0, new owners serve this file as a raw disk
 	fence      func(context.Context) error // of new owners; may be nil
+	limiter    Limiter                     // of new owners; may be nil
 	start      time.Time
 	grantLimit int         // of new owners
 	uncached   atomic.Bool // status.format is too low for grants
@@ -94,7 +95,8 @@ func (w *world) takeOver() {
 		device = fs.Device(w.disk)
 	}
 	o := &owner{kill: kill, server: NewServer(ctx, ServerConfig{FS: fs, Confirm: log.confirm, Standing: w.standingOf,
-		Sole: w.sole, SyncWrites: w.syncWrites, Device: device, Fence: w.fence, Clock: w.clock(100), grantLimit: w.grantLimit,
+		Sole: w.sole, SyncWrites: w.syncWrites, Device: device, Fence: w.fence, Limiter: w.limiter,
+		Clock: w.clock(100), grantLimit: w.grantLimit,
 		Caching: func() bool { return !w.uncached.Load() }, Metrics: metrics, Logger: logger})}
 	w.running.Go(func() {
 		defer fs.Close()
