@@ -19,6 +19,7 @@ import (
 	"github.com/remora-storage/remora/tiering/bucket/emulated"
 	"github.com/remora-storage/remora/tiering/bucketrepair"
 	"github.com/remora-storage/remora/tiering/catalogue"
+	"github.com/remora-storage/remora/tiering/inventory"
 	"github.com/remora-storage/remora/tiering/pack"
 	"github.com/remora-storage/remora/tiering/restore"
 )
@@ -164,14 +165,25 @@ func (o *sourceFlags) byID(ctx context.Context, known dev.Known) (source *catalo
 }
 
 // checkName verifies that source belongs to the volume that the user named, so that a wrong key or
-// ID cannot restore or delete another volume's snapshots.
+// ID cannot restore or delete another volume's snapshots. The name may be that of the volume's claim,
+// as in the file that `remora key recover` writes.
 func checkName(ctx context.Context, source *catalogue.Client, known dev.Known, given string) error {
 	c, err := readCatalogue(ctx, source)
-	if want := known.Namespace + "/" + known.Name; err == nil && c.Volume != want {
-		err = fmt.Errorf("%s of volume %s, not of %s; correct the volume name or the flag",
-			given, displayName(c.Volume), displayName(want))
+	want := known.Namespace + "/" + known.Name
+	if err != nil || c.Volume == want {
+		return err
 	}
-	return err
+	if strings.HasPrefix(c.Volume, known.Namespace+"/") {
+		names := &inventory.Client{Bucket: source.Bucket, Tenant: known.Namespace}
+		// Credentials that are limited to reading one volume need the name of the Volume.
+		if isClaim, err := names.HasName(ctx, source.Volume, known.Name); isClaim {
+			return nil
+		} else if err != nil && !errors.Is(err, bucket.ErrDenied) {
+			return fmt.Errorf("look up the claim of volume %s: %w", displayName(c.Volume), err)
+		}
+	}
+	return fmt.Errorf("%s of volume %s, not of %s; correct the volume name or the flag",
+		given, displayName(c.Volume), displayName(want))
 }
 
 // displayName converts NAMESPACE/NAME to the form that users type: NAME in the default namespace,

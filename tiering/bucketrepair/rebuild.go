@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/remora-storage/remora/cachefs/record"
 	"github.com/remora-storage/remora/tiering/bucket"
@@ -54,8 +55,12 @@ func (r *repair) rebuild(ctx context.Context, old *pack.Catalogue) (*pack.Catalo
 		m.Packs, m.Pages, m.PackList = nil, nil, nil // these can take megabytes, and only the position is needed later
 		manifests = append(manifests, m)
 	}
-	if err := checkName(c.Volume, manifests); err != nil {
-		return nil, err
+	if mismatch := checkName(c.Volume, manifests); mismatch != nil {
+		name, err := r.volumeOfClaim(ctx, manifests)
+		if name == "" {
+			return nil, cmp.Or(err, mismatch)
+		}
+		c.Volume = name
 	}
 	r.addUnfinished(c, old, lastHolder)
 	r.addPacks(c, lastHolder)
@@ -82,6 +87,20 @@ func checkName(name string, manifests []*pack.Manifest) error {
 		return fmt.Errorf("the snapshots belong to volume %s, not %s: correct the name", other, name)
 	}
 	return nil
+}
+
+// volumeOfClaim returns the newest name in the manifests if Config.Name is the name of the volume's claim,
+// and otherwise "".
+func (r *repair) volumeOfClaim(ctx context.Context, manifests []*pack.Manifest) (string, error) {
+	if isClaim, err := r.inventory.HasName(ctx, r.Source.Volume, r.Name); !isClaim {
+		return "", err
+	}
+	for _, m := range slices.Backward(manifests) {
+		if strings.HasPrefix(m.Volume, r.Tenant+"/") {
+			return m.Volume, nil
+		}
+	}
+	return "", nil
 }
 
 func isCorrupt(err error) bool {

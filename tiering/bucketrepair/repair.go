@@ -28,7 +28,7 @@ const DefaultHold = 7 * 24 * time.Hour
 // Config describes the repair of one volume.
 type Config struct {
 	Source       *catalogue.Client // its bucket must support List
-	Tenant, Name string            // namespace and name of the volume
+	Tenant, Name string            // namespace, and name of the volume or its claim
 	// InInventory is set if the inventory must list the volume even without a group or a wrapped key.
 	InInventory bool
 	// Hold is how long the snapshots of a rebuilt catalog stay pinned, which gives dependent

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/remora-storage/remora/cachefs/seal"
 	"github.com/remora-storage/remora/internal/recoverykey"
@@ -75,6 +76,35 @@ func (c *Client) storeKey(ctx context.Context, v Volume, recoveryKey string) (id
 		err = nil
 	}
 	return public.ID(), err
+}
+
+// HasName reports whether the inventory or a wrapped key records name for the volume id. For a claim,
+// they have the claim's name, whereas the catalog and the manifests have the name of its Volume. Corrupt
+// objects are skipped.
+func (c *Client) HasName(ctx context.Context, id pack.Volume, name string) (bool, error) {
+	if inv, err := c.Read(ctx); err != nil && !isCorrupt(err) {
+		return false, err
+	} else if err == nil && inv.Volume(id) != nil && inv.Volume(id).Name == name {
+		return true, nil
+	}
+	var objects []string
+	err := c.Bucket.List(ctx, id.Prefix(), func(o bucket.Object) {
+		if strings.HasPrefix(o.Key, keyObject(id, "")) {
+			objects = append(objects, o.Key)
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	for _, object := range objects {
+		switch k, err := readKey(ctx, c.Bucket, object); {
+		case err == nil && k.Volume == name:
+			return true, nil
+		case err != nil && !isCorrupt(err) && !errors.Is(err, bucket.ErrNotFound):
+			return false, err
+		}
+	}
+	return false, nil
 }
 
 // ErrKeyLookup marks an error of Client.Key that leaves open whether the key exists.
