@@ -28,11 +28,11 @@ func pathCommand(program string, t Target) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			pod, err := ownerOf(cmd.Context(), sidecars, volume)
+			pods, err := podsOf(cmd.Context(), sidecars, volume)
 			if err != nil {
 				return err
 			}
-			inode := strconv.FormatUint(number, 10)
+			pod, inode := pods[0], strconv.FormatUint(number, 10)
 			paths, err := top.Paths(cmd.Context(), sidecars, pod, volume, true, inode)
 			if err != nil {
 				return fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -21,7 +22,8 @@ func ruleCommand(program string, t Target) *cobra.Command {
 		Long: `Show or change which spans of a volume are exported.
 
 RULE is auto, every, off, slow:TIME or ratio:SHARE, and must be allowed by the volume's class. The
-change lasts until the sidecar restarts; then the pod's annotation applies again.`,
+change applies to the sidecar of every running pod that mounts the volume. It lasts until that
+sidecar restarts; then the pod's annotation applies again.`,
 		Example: fmt.Sprintf("  %[1]s trace rule data-db-0\n  %[1]s trace rule data-db-0 slow:50ms", program),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {
@@ -38,11 +40,30 @@ change lasts until the sidecar restarts; then the pod's annotation applies again
 	return cmd
 }
 
+// rule shows or changes the rule in every sidecar that mounts a volume, because each one samples the
+// requests of its own pod. It continues after a sidecar fails.
 func rule(ctx context.Context, out io.Writer, s Sidecars, volume string, to []string) error {
-	pod, err := ownerOf(ctx, s, volume)
+	pods, err := podsOf(ctx, s, volume)
 	if err != nil {
 		return err
 	}
+	var errs []error
+	for _, pod := range pods {
+		text, err := sidecarRule(ctx, s, pod, volume, to)
+		switch {
+		case err != nil:
+		case len(pods) > 1:
+			_, err = plain.Fprintf(out, "pod %s: %s: %s\n", pod, volume, text)
+		default:
+			_, err = plain.Fprintf(out, "%s: %s\n", volume, text)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// sidecarRule sets the rule of one sidecar if to is not empty, and describes the rule in effect.
+func sidecarRule(ctx context.Context, s Sidecars, pod, volume string, to []string) (string, error) {
 	ask := s.Get
 	if len(to) > 0 {
 		ask = s.Put
@@ -53,29 +74,33 @@ func rule(ctx context.Context, out io.Writer, s Sidecars, volume string, to []st
 		err = json.Unmarshal(b, &answer)
 	}
 	if err != nil {
-		return fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)
+		return "", fmt.Errorf("volume %s of pod %s: %w", volume, pod, err)
 	}
 	if answer.Rule != answer.AtStart {
 		answer.Rule += " (" + answer.AtStart + " again when its sidecar restarts)"
 	}
-	_, err = plain.Fprintf(out, "%s: %s\n", volume, answer.Rule)
-	return err
+	return answer.Rule, nil
 }
 
-func ownerOf(ctx context.Context, s Sidecars, volume string) (pod string, err error) {
+// podsOf returns the pods whose sidecars report a volume. It fails if there is none.
+func podsOf(ctx context.Context, s Sidecars, volume string) (pods []string, err error) {
 	report, err := s.Status(ctx)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	var known []string
 	for _, p := range report.Pods {
 		for _, v := range p.Volumes {
 			if v.Volume == volume {
-				return p.Name, nil
+				pods = append(pods, p.Name)
+				break
 			}
 			known = append(known, v.Volume)
 		}
 	}
-	return "", fmt.Errorf("no pod of this namespace serves a volume %q; its volumes are: %s; use -n for another namespace",
+	if len(pods) > 0 {
+		return pods, nil
+	}
+	return nil, fmt.Errorf("no pod of this namespace serves a volume %q; its volumes are: %s; use -n for another namespace",
 		volume, cmp.Or(strings.Join(known, ", "), "none"))
 }
