@@ -32,6 +32,11 @@ func (c *Cluster) Grow(ctx context.Context, name, text string) error {
 	} else if o.Spec.Claim != "" {
 		return c.growClaim(ctx, o, size)
 	}
+	// Other errors are ignored, because a tenant may grow a volume, but may not look up the controller.
+	if _, err := c.system(ctx); errors.Is(err, errNoController) {
+		return fmt.Errorf("%s was not grown: %w. In privileged mode, raise the size annotation in the workload's "+
+			"pod template instead; the next pod gets the new size", name, err)
+	}
 	if err := c.Annotate(ctx, o, v1alpha1.AnnotationSize, v1alpha1.FormatSize(size)); err != nil {
 		return err
 	}
