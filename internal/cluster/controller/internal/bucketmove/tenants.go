@@ -48,42 +48,72 @@ func (j *job) selectTenants(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	for _, name := range all {
-		if moving[name] != "" && staying[name] != "" {
-			return nil, fmt.Errorf("namespace %s uses the previous bucket through the classes %s and %s, which can only move "+
-				"together; fix: give class %[3]s the same spec.bucket.url", name, moving[name], staying[name])
+		if moving[name].class != "" && staying[name].class != "" {
+			return nil, j.conflict(name, moving[name], staying[name])
 		}
 	}
-	return slices.DeleteFunc(all, func(name string) bool { return staying[name] != "" }), nil
+	return slices.DeleteFunc(all, func(name string) bool { return staying[name].class != "" }), nil
+}
+
+// classUse is a class through which a namespace uses the previous bucket.
+type classUse struct {
+	class  string
+	purged *v1alpha1.VolumeObject // the deleted Volume, if the use ends with its purge
+}
+
+// conflict explains why a namespace that uses both a moving and a staying class blocks the move.
+func (j *job) conflict(namespace string, moving, staying classUse) error {
+	o := cmp.Or(staying.purged, moving.purged)
+	if o == nil {
+		return fmt.Errorf("namespace %s uses the previous bucket through the classes %s and %s, which can only move "+
+			"together; fix: give class %[3]s the same spec.bucket.url", namespace, moving.class, staying.class)
+	}
+	cause, fix, nodes := "", "wait until the purge has ended", j.State().Nodes
+	for _, name := range append(volume.Concerned(o), volume.KeyHolder(o)) {
+		if n := nodes[name]; n.Object != nil && n.Report == nil {
+			cause = fmt.Sprintf(", because node %s does not respond", name)
+			fix = fmt.Sprintf("repair node %s, or delete its Node object if it is gone", name)
+			break
+		}
+	}
+	return fmt.Errorf("the purge of the deleted Volume %s/%s is unfinished%s, so the namespace still uses the previous "+
+		"bucket through both of the classes %s and %s; fix: %s", namespace, o.Name, cause, moving.class, staying.class, fix)
 }
 
 // users returns, by namespace, one class of the job that it uses, and one other class with the same bucket.
-func (j *job) users(ctx context.Context) (moving, staying map[string]string, _ error) {
-	moving, staying = map[string]string{}, map[string]string{}
+// It returns the class of a purge only if there is no lasting use.
+func (j *job) users(ctx context.Context) (moving, staying map[string]classUse, _ error) {
+	moving, staying = map[string]classUse{}, map[string]classUse{}
 	state := j.State()
-	note := func(namespace, class string) {
-		if slices.Contains(j.classes, class) {
-			moving[namespace] = max(moving[namespace], class)
-		} else if state.Classes[class].Bucket.URL == j.from.URL {
-			staying[namespace] = max(staying[namespace], class)
+	note := func(namespace string, use classUse) {
+		uses := staying
+		if slices.Contains(j.classes, use.class) {
+			uses = moving
+		} else if state.Classes[use.class].Bucket.URL != j.from.URL {
+			return
+		}
+		// The purges are noted first, so a lasting use replaces them.
+		if old := uses[namespace]; use.class > old.class || old.purged != nil && use.purged == nil {
+			uses[namespace] = use
 		}
 	}
 	objects, err := liveneeds.ReadWithSnapshots(ctx, j.Live)
 	for _, t := range objects.Tombstones {
 		// A purge releases the volume's pins only in the bucket of its class. A copy would keep them forever.
 		if o := t.Volume; t.Purge && (o.Status.Cold.Bound() || volume.HasOrigin(o)) {
-			note(o.Namespace, cmp.Or(o.Status.Cold.Class, o.Spec.Class))
+			note(o.Namespace, classUse{class: cmp.Or(o.Status.Cold.Class, o.Spec.Class), purged: o})
 		}
 	}
 	set := needs.Derive(objects)
 	for _, need := range set.Classes {
-		note(need.By.Namespace, need.Name)
+		note(need.By.Namespace, classUse{class: need.Name})
 	}
 	for _, need := range set.Snapshots {
-		note(need.Namespace, need.Class)
+		note(need.Namespace, classUse{class: need.Class})
 	}
 	for _, pod := range state.Pods {
 		for _, use := range spec.BucketUsesOf(pod) {
-			note(pod.Namespace, use.Class)
+			note(pod.Namespace, classUse{class: use.Class})
 		}
 	}
 	return moving, staying, err
