@@ -80,7 +80,7 @@ func (p *pod) replicationPod() replicas.Pod {
 				continue
 			}
 			replicationPod.Volumes[v.Name] = replicas.PodVolume{Disk: v.Disk, Size: v.Size, Guest: v.Claim.Guest,
-				StartsEmpty: v.StartsEmpty, Remote: v.Remote, Files: !v.Block}
+				StartsEmpty: v.StartsEmpty, Remote: v.Remote, Files: !v.Block, DeclinedSize: v.DeclinedSize}
 		}
 	}
 	return replicationPod

@@ -122,6 +122,8 @@ func (h *Handler) Update(ctx context.Context, now v1alpha1.Volume) (v1alpha1.Vol
 	}
 	if h.pod == nil {
 		by.Disk = cmp.Or(h.s.nextDiskOfKeeper(r), by.Disk)
+	} else if declined := h.pod.Volumes[now.Name].DeclinedSize; declined != 0 && now.Size == declined {
+		now.Size = r.Object.Spec.Size // the sidecar takes the declined size from its arguments
 	}
 	return h.s.ledger.Update(ctx, r, now, by)
 }

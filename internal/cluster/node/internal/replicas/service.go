@@ -81,6 +81,8 @@ type PodVolume struct {
 
 	Disk string
 	Size int64
+	// DeclinedSize is the larger size that the pod has requested without getting it, or 0.
+	DeclinedSize int64
 	// Files is that of volume.Server.
 	Files bool
 	// Guest means that another pod owns the volume, and this pod only shares its mount.
