@@ -10,8 +10,14 @@ import (
 	"github.com/remora-storage/remora/volume/health"
 )
 
-// capacity returns health.Disk.Capacity. Replicas can use neither the disk's reserve, nor the space of other
-// files, such as the container images on a node's root file system.
+// replicaReserve covers the free space below which a disk directory rejects writes (see space in package
+// replication). That is about 176 MiB with one busy volume, and the directories of a disk share the
+// same free space. replicaReserve does not depend on the Load, because a disk would otherwise exceed
+// its capacity by accepting a replica that fits.
+const replicaReserve = 256 << 20
+
+// capacity returns health.Disk.Capacity. Replicas can use neither their own reserve, nor the kubelet's, nor
+// the space of other files, such as the container images on a node's root file system.
 func (s *Set) capacity(d *Disk, space Space, load Load) int64 {
 	if s.cfg.Overcommit == 0 || space.Total == 0 {
 		return 0
@@ -19,7 +25,8 @@ func (s *Set) capacity(d *Disk, space Space, load Load) int64 {
 	d.mu.Lock()
 	other := max(d.other-load.Local, 0) // usedBy does not measure engine local, which must not count twice
 	d.mu.Unlock()
-	return max(int64(min(s.cfg.Overcommit*float64(space.Total-space.Keep-other), math.MaxInt64/2)), 1)
+	usable := space.Total - space.Keep - replicaReserve - other
+	return max(int64(min(s.cfg.Overcommit*float64(usable), math.MaxInt64/2)), 1)
 }
 
 // followOtherFiles measures how much of a disk is used outside of disk directories, until ctx is canceled.

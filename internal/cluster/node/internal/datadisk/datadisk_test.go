@@ -26,7 +26,7 @@ func TestParseSpecs(t *testing.T) {
 
 const gib = 1 << 30
 
-// node has the disks /a, /b and /c, of 100 GiB each.
+// node has the disks /a, /b and /c, with 100 GiB each for replicas.
 type node struct {
 	*Set
 	devices map[string]string
@@ -38,7 +38,9 @@ func newNode(cfg Config) *node {
 		free: map[string]int64{"/root": 100 * gib, "/a": 50 * gib, "/b": 90 * gib, "/c": 20 * gib}}
 	cfg.Root, cfg.KubeletDir, cfg.Logger = "/root", "/kubelet", slog.New(slog.DiscardHandler)
 	cfg.Disks = []Spec{{"/a", []string{"nvme", "fast"}}, {"/b", []string{"hdd"}}, {"/c", []string{"nvme"}}}
-	cfg.Measure = func(path string) (Space, error) { return Space{Total: 100 * gib, Free: n.free[path]}, nil }
+	cfg.Measure = func(path string) (Space, error) {
+		return Space{Total: 100*gib + replicaReserve, Free: n.free[path]}, nil
+	}
 	cfg.devices = func() (func(string) string, error) { return func(path string) string { return n.devices[path] }, nil }
 	n.Set = New(cfg)
 	return n
@@ -84,10 +86,22 @@ func TestOnlyUsableSpaceIsPromised(t *testing.T) {
 	require.NoError(t, os.MkdirAll(root+"/shop/disk-0", 0o700))
 	require.NoError(t, os.WriteFile(root+"/shop/disk-0/arena", bytes.Repeat([]byte{1}, 10*mib), 0o600))
 	s := New(Config{Root: root, Overcommit: 1, Logger: slog.New(slog.DiscardHandler),
-		Measure: func(string) (Space, error) { return Space{Total: 100 * mib, Free: 60 * mib, Keep: 15 * mib}, nil }})
+		Measure: func(string) (Space, error) {
+			return Space{Total: 100*mib + replicaReserve, Free: 60*mib + replicaReserve, Keep: 15 * mib}, nil
+		}})
 	s.measureOtherFiles(s.disks[0])
 	require.InDelta(t, 55*mib, s.Report(nil)[0].Capacity, mib, "30 MiB belong to other files")
 	require.InDelta(t, 75*mib, s.Report(map[string]Load{"": {Bytes: 20 * mib, Local: 20 * mib}})[0].Capacity, mib)
+}
+
+func TestTheReserveOfReplicasIsNotPromised(t *testing.T) {
+	const largest = (48 + 2*32 + 64) << 20 // of a directory with one volume; see docs/operate/disks.md
+	n := newNode(Config{Overcommit: 1})
+	for _, d := range n.Report(nil) {
+		require.LessOrEqual(t, d.Capacity, int64(100*gib+replicaReserve-largest))
+	}
+	full := map[string]Load{idOf("/a"): {Replicas: 50, Bytes: n.Report(nil)[0].Capacity}}
+	require.False(t, n.Report(full)[0].Overcommitted(), "a disk that has accepted replicas must not shed them")
 }
 
 func TestUnusableDisksGetNothing(t *testing.T) {
