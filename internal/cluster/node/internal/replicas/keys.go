@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
@@ -60,7 +61,8 @@ func (s *Service) prefetchKeys(ctx context.Context) (first error) {
 }
 
 // escrowKeys returns the step that keeps an Escrow in the record of each encrypted volume for which this
-// node is a member or the key holder.
+// node is a member or the key holder. A former member keeps its Escrow while its data may be needed, but no
+// share beside a key service: the other nodes replace theirs, so the share could only serve to bypass it.
 func (s *Service) escrowKeys() func(context.Context) error {
 	var latest volumekey.Version
 	var queried time.Time
@@ -76,7 +78,9 @@ func (s *Service) escrowKeys() func(context.Context) error {
 			var err error
 			switch v := r.Object.Volume(); {
 			case v.KeyID == "" || r.Gone && !r.Deleted:
-			case !volume.HasMember(&v, s.cfg.Node) && volume.KeyHolder(r.Object) != s.cfg.Node:
+			case s.onlyMounts(r):
+				err = s.dropEscrow(r.Object)
+			case !volume.HasMember(&v, s.cfg.Node) && volume.KeyHolder(r.Object) != s.cfg.Node && r.Escrow.Share == "":
 			case !r.Escrow.Current(v.KeyID, latest):
 				err = s.escrowKey(ctx, r.Object)
 			}
@@ -96,6 +100,21 @@ func (s *Service) escrowKey(ctx context.Context, o *v1alpha1.VolumeObject) error
 	return s.ledger.UpdateRecord(o, func(r *ledger.Record) error {
 		if r.Object != nil {
 			r.Escrow = escrow
+		}
+		return nil
+	})
+}
+
+// onlyMounts reports whether a record remains only because a pod on this node has a remote mount. Without
+// that pod, the ledger would have deleted the record with its Escrow, so no recovery depends on the Escrow.
+func (s *Service) onlyMounts(r ledger.Record) bool {
+	return !slices.Contains(volume.Concerned(r.Object), s.cfg.Node) && volume.KeyHolder(r.Object) != s.cfg.Node
+}
+
+func (s *Service) dropEscrow(o *v1alpha1.VolumeObject) error {
+	return s.ledger.UpdateRecord(o, func(r *ledger.Record) error {
+		if r.Object == o { // a newer version may need the Escrow again
+			r.Escrow = volumekey.Escrow{}
 		}
 		return nil
 	})

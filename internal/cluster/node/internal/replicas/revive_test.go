@@ -24,14 +24,18 @@ type keyStore struct {
 	w           *world
 	lost        bool
 	peerOffered bool
-	offered     string // the share that this node has offered
+	offered     string            // the share that this node has offered
+	version     volumekey.Version // of the key service's key
 }
 
-func (*keyStore) EscrowVersion(context.Context) (volumekey.Version, error) { return "", nil }
-func (*keyStore) IsController(c *x509.Certificate) bool                    { return c.Subject.CommonName == "controller" }
-func (k *keyStore) Lost(v1alpha1.Volume) bool                              { return k.lost }
+func (k *keyStore) EscrowVersion(context.Context) (volumekey.Version, error) { return k.version, nil }
+func (*keyStore) IsController(c *x509.Certificate) bool                      { return c.Subject.CommonName == "controller" }
+func (k *keyStore) Lost(v1alpha1.Volume) bool                                { return k.lost }
 
-func (*keyStore) Escrow(_ context.Context, v v1alpha1.Volume) (volumekey.Escrow, error) {
+func (k *keyStore) Escrow(_ context.Context, v v1alpha1.Volume) (volumekey.Escrow, error) {
+	if k.version != "" { // like a node that does not get the key
+		return volumekey.Escrow{}, nil
+	}
 	return volumekey.Escrow{KeyID: v.KeyID, Share: hex.EncodeToString(volumekey.Split(make([]byte, 32), "n1"))}, nil
 }
 
