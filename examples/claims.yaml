@@ -63,7 +63,9 @@ spec:
               [ "$need" -lt "$free" ] || { echo "not enough free space: increase the volume's size or the node's disk"; exit 1; }
               cp -a -- "$@" /new/
               { chown "$(stat -c %u:%g .)" /new && chmod "$(stat -c %a .)" /new; } 2>/dev/null || true # without permission, keep what fsGroup set
+              sync -f /new # the marker must not be durable before the files
               mv /new/.taking-along /new/.taken-along
+              sync -f /new
               echo done
           volumeMounts:
             - name: data
