@@ -27,6 +27,7 @@ func Check(t corev1.PodTemplateSpec, claims []string, s spec.Spec, m Mode) []spe
 		c.mounts()
 		c.platform()
 		c.replicas()
+		c.buckets()
 	} else if len(s.Provisioned) > 0 {
 		c.platform()
 	}
@@ -52,6 +53,17 @@ func (c *checker) replicas() {
 			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
 				fmt.Sprintf("has %d replicas, but a pod with privileged mode supports only one", v.Replicas),
 				"a class whose spec.replicas is 1", "use "+spec.Quote(spec.DefaultClass)+", or stop using privileged mode")
+		}
+	}
+}
+
+// buckets rejects classes that rely on a bucket without a request, if the pod cannot have one.
+func (c *checker) buckets() {
+	for _, v := range c.spec.Volumes {
+		if c.mode == Privileged && (v.Ship > 0 || v.Eviction() != spec.Eviction{}) {
+			c.bad(v.Name+"."+spec.Domain+"/"+spec.AttrClass, v.Class,
+				"uploads its log or cold data, but a pod with privileged mode has no bucket",
+				"a class without ship, evictAbove and evictAfter", "remove these fields, or stop using privileged mode")
 		}
 	}
 }

@@ -3,6 +3,7 @@ package webhook
 import (
 	"os"
 	"path/filepath"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -90,4 +91,18 @@ func TestVerifyPrivileged(t *testing.T) {
 	problems = VerifyUpdate(made, debugged, Config{})
 	require.Len(t, problems, 1)
 	require.Contains(t, problems[0].String(), "would be a directory of the node")
+}
+
+func TestPrivilegedModeRefusesAutomaticUploads(t *testing.T) {
+	const manifests = `{apiVersion: remora.dev/v1alpha1, kind: VolumeClass, metadata: {name: c}, spec: {replicas: 1, %s}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {remora.dev/volumes: d, d.remora.dev/size: 1Gi,
+  d.remora.dev/class: c}}, spec: {containers: [{name: a, image: a, volumeMounts: [{name: d, mountPath: /d}]}]}}`
+	for _, field := range []string{"ship: 5s", "evictAbove: 64Mi", "evictAfter: 24h"} {
+		in := []File{{"in", fmt.Appendf(nil, manifests, field)}}
+		_, err := Inject(in, Options{Mode: Privileged})
+		require.ErrorContains(t, err, "privileged mode has no bucket", field)
+		_, err = Inject(in, Options{Mode: Dev})
+		require.NoError(t, err, field)
+	}
 }
