@@ -43,8 +43,7 @@ type VolumeObjectSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self >= oldSelf",message="a volume cannot shrink: create a smaller volume, and copy the files"
 	Size int64 `json:"size"`
 	// Replicas is the desired number of replicas. It can be changed while the volume is in use. If
-	// it is omitted, the volume keeps its current number, except that it gets 3 with the built-in
-	// class replicated.
+	// it is omitted, the volume keeps its current number.
 	Replicas int `json:"replicas,omitempty"`
 	// Witness adds a voter that stores no content to a volume with two replicas. It can change together
 	// with Replicas, from or to one replica.

@@ -171,8 +171,7 @@ spec:
               replicas:
                 description: |-
                   Replicas is the desired number of replicas. It can be changed while the volume is in use. If
-                  it is omitted, the volume keeps its current number, except that it gets 3 with the built-in
-                  class replicated.
+                  it is omitted, the volume keeps its current number.
                 type: integer
               sharing:
                 description: Sharing is "cluster" for the volume of a ReadWriteMany

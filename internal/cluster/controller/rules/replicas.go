@@ -14,7 +14,6 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/volume/health"
-	"github.com/remora-storage/remora/webhook/spec"
 )
 
 const (
@@ -84,9 +83,6 @@ func (p *pass) reconcileVolume(was *v1alpha1.VolumeObject) {
 		return
 	}
 	o := was.DeepCopy()
-	if _, own := p.Classes[o.Spec.Class]; !own && o.Spec.Class == spec.ReplicatedClass && o.Spec.Replicas == 0 {
-		o.Spec.Replicas = 3 // an older plugin created the Volume during an upgrade
-	}
 	class := p.Classes[o.Spec.Class]
 	if o.Status.DiskTags = slices.Clone(class.DiskTags); !EngineLocal(o) {
 		o.Status.Limits = o.Spec.Limits.Or(class.Limits).Within(p.MaxLimits)

@@ -43,6 +43,18 @@ func TestPlace(t *testing.T) {
 	require.Equal(t, []string{"n1", "n5", "n2"}, o.Status.Nodes, "n6 has not joined")
 }
 
+func TestAVolumeWithoutSpecReplicasKeepsItsNumber(t *testing.T) {
+	for _, nodes := range [][]string{{"n1"}, {"n1", "n2", "n3", "n4", "n5"}} {
+		w := newWorld(t, 5)
+		o := w.addPod("db-1", nodes...)
+		w.run(time.Minute)
+		o.Spec.Replicas = 0
+		w.run(time.Minute)
+		require.Equal(t, len(nodes), new(o.Volume()).DesiredReplicas())
+		require.Zero(t, o.Spec.Replicas)
+	}
+}
+
 func TestMoreReplicasThanNodes(t *testing.T) {
 	w := newWorld(t, 3)
 	w.Volumes = nil
