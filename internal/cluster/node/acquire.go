@@ -205,7 +205,7 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		ad.disks.returnUnassigned(id.Namespace, want, disks)
 		return nil, err
 	}
-	a, ungranted := &admission{}, error(nil)
+	a, ungranted, deadline := &admission{}, error(nil), time.Now().Add(growthTimeout)
 	for i, v := range want {
 		o := s.objects[i]
 		if o == nil {
@@ -214,6 +214,10 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 			fresh := ad.newObject(id.Namespace, s.name, v, disks[i]).Status
 			fresh.ID, fresh.Generation, fresh.Grants, fresh.ProposedBy = o.Status.ID, o.Status.Generation, o.Status.Grants, ""
 			o.Status = fresh
+		}
+		requested := ad.requestGrowth(o, v.Size)
+		if requested {
+			v.Size, declined[i] = previousRequest(o), v.Size
 		}
 		recordRequest(o, v)
 		recordReplacedClaim(o, id.replacedClaims[v.Name])
@@ -227,6 +231,9 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 				ad.disks.returnUnassigned(id.Namespace, want[i:], disks[i:])
 			}
 			return nil, err
+		}
+		if requested && ad.awaitGrowth(ctx, id.podID, o, want[i], deadline) {
+			granted.Size, granted.DeclinedSize = want[i].Size, 0
 		}
 		if err := checkDisk(v, disks[i]); err != nil && !granted.Remote {
 			return nil, status.Errorf(codes.Internal, "Volume %s: %v", o.Name, err)

@@ -37,7 +37,7 @@ type admitted struct {
 	Disk  string `json:"disk"`            // name of the disk directory
 	Local bool   `json:"local,omitempty"` // uses engine local, which has no sidecar
 	Block bool   `json:"block,omitempty"` // uses block mode
-	// DeclinedSize is the larger size that the pod has requested, if its disk cannot promise that.
+	// DeclinedSize is the larger size that the pod has requested, if a replica's disk cannot promise that.
 	DeclinedSize int64 `json:"declinedSize,omitempty"`
 	// Replica is true if the Volume already has a replica in Disk. The directory must then exist,
 	// and is never created.

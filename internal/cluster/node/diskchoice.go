@@ -1,10 +1,8 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -67,26 +65,6 @@ func (ad *admitter) diskRequest(ctx context.Context, namespace string, o *v1alph
 	class, err := ad.class(ctx, v.Class)
 	r.Tags, r.Optional = class.DiskTags, true
 	return r, err
-}
-
-// limitGrowth returns want without the larger sizes that would exceed the overcommit ratio of a volume's disk,
-// and those sizes. Refusing the pod would stop a workload whose previous pod is already gone.
-func (ad *admitter) limitGrowth(id podID, s *slot, want []spec.Volume) (granted []spec.Volume, declined []int64) {
-	granted, declined = slices.Clone(want), make([]int64, len(want))
-	for i, o := range s.objects {
-		dir, size := ad.disks.diskHere(o), want[i].Size
-		if dir == "" || size <= max(o.Spec.Size, spec.RequestedSize(o)) {
-			continue
-		}
-		more := volume.OnDisk(size, o.Status.EvictAbove) - volume.OnDisk(o.Spec.Size, o.Status.EvictAbove)
-		if err := ad.disks.data.CheckGrowth(dir, more, ad.disks.loads()); errors.Is(err, datadisk.ErrNoDisk) {
-			granted[i].Size, declined[i] = cmp.Or(spec.RequestedSize(o), o.Spec.Size), size
-			ad.events.podEvent(id, true, "NoSuitableDisk", fmt.Sprintf("Volume %s keeps its size of %s instead of growing to %s: %v; "+
-				"fix: request less, or raise the Helm value overcommit and restart the pod",
-				o.Name, v1alpha1.FormatSize(o.Spec.Size), v1alpha1.FormatSize(size), err))
-		}
-	}
-	return granted, declined
 }
 
 func (ad *admitter) explainNoDisk(v spec.Volume, err error) error {

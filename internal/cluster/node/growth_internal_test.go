@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -36,6 +38,8 @@ type growing struct {
 	volumetest.API
 	t  *testing.T
 	ad *admitter
+	// decide plays the controller, and returns the Volume's next size. If it is nil, the controller is down.
+	decide func() int64
 }
 
 func newGrowing(t *testing.T, diskSize int64, nodes ...string) *growing {
@@ -59,6 +63,15 @@ func (*growing) Namespace(context.Context, string) (*corev1.Namespace, error) {
 
 func (*growing) Class(context.Context, string) (*v1alpha1.VolumeClass, error) {
 	return nil, kube.ErrNotFound
+}
+
+func (g *growing) Volume(ctx context.Context, namespace, name string) (*v1alpha1.VolumeObject, error) {
+	if g.Object.Annotations[v1alpha1.AnnotationSize] != "" && g.decide != nil {
+		require.Equal(g.t, "4Gi", g.Object.Annotations[v1alpha1.AnnotationSize])
+		delete(g.Object.Annotations, v1alpha1.AnnotationSize)
+		g.Change(func(v *v1alpha1.Volume) { v.Size = g.decide() })
+	}
+	return g.API.Volume(ctx, namespace, name)
 }
 
 // start admits a pod that requests a size, and opens the volume like its sidecar. It returns the volume's size.
@@ -92,4 +105,29 @@ func TestASidecarOpensAVolumeWhoseGrowthWasDeclined(t *testing.T) {
 	g := newGrowing(t, 2<<30, "n1")
 	require.Equal(t, smallSize, g.start("second", largeSize))
 	require.Contains(t, g.warning(), "raise the Helm value overcommit")
+}
+
+func TestTheControllerDecidesOnGrowthOnOtherNodes(t *testing.T) {
+	g := newGrowing(t, 1<<40, "n1", "n2", "n3")
+	g.decide = func() int64 { return smallSize }
+	require.Equal(t, smallSize, g.start("second", largeSize))
+	require.Contains(t, g.warning(), "raise the Helm value overcommit")
+	require.Equal(t, smallSize, g.start("third", smallSize), "this is not a shrink")
+
+	g.decide = func() int64 { return largeSize }
+	require.Equal(t, largeSize, g.start("fourth", largeSize))
+	require.Empty(t, g.ad.events.queue)
+}
+
+func TestGrowthWithoutAController(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, began := newGrowing(t, 1<<40, "n1", "n2", "n3"), time.Now()
+		require.Equal(t, smallSize, g.start("second", largeSize))
+		require.Less(t, time.Since(began), predecessorTimeout/2)
+		require.Contains(t, g.warning(), "remora-controller")
+		require.Equal(t, "4Gi", g.Object.Annotations[v1alpha1.AnnotationSize], "the volume grows later")
+
+		g = newGrowing(t, 1<<40, "n1")
+		require.Equal(t, largeSize, g.start("second", largeSize), "the node knows the only disk")
+	})
 }
