@@ -116,7 +116,8 @@ func Revived(gone *v1alpha1.VolumeObject) *v1alpha1.VolumeObject {
 	v := o.Volume()
 	o.Status.ID = gone.ID() // the status of a volume that was never mounted may not have it yet
 	o.ObjectMeta = metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels}
-	for _, key := range []string{v1alpha1.AnnotationBucketClass, AnnotationKeyHolder, AnnotationAwaitsClaim} {
+	for _, key := range []string{v1alpha1.AnnotationBucketClass, AnnotationKeyHolder, AnnotationAwaitsClaim,
+		pvc.AnnotationAccessMode} {
 		if value := gone.Annotations[key]; value != "" {
 			metav1.SetMetaDataAnnotation(&o.ObjectMeta, key, value)
 		}

@@ -93,6 +93,9 @@
     key-holder:
       kind: annotation
       text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of a volume with one replica. The controller sets it.'
+    access-mode:
+      kind: annotation
+      text: 'The access mode that `kubectl remora claim` gives the next claim. The controller copies it from the current one.'
     awaits-claim:
       kind: annotation
       text: 'Marks an [adopted](../operate/operations.md#recover-from-a-lost-etcd) Volume that the next claim with its `spec.claim` gets.'

@@ -24,6 +24,9 @@ const (
 	Finalizer = Driver + "/reclaim"
 	// LabelUID, on a Volume, is the UID of the claim that spec.claim names.
 	LabelUID = v1alpha1.Group + "/claim-uid"
+	// AnnotationAccessMode, on a Volume, is the access mode of its last claim, if the Volume's spec does
+	// not imply it.
+	AnnotationAccessMode = v1alpha1.Group + "/access-mode"
 
 	annotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
 )
@@ -152,6 +155,15 @@ func ModeOf(o *v1alpha1.VolumeObject) *corev1.PersistentVolumeMode {
 		return new(corev1.PersistentVolumeBlock)
 	}
 	return new(corev1.PersistentVolumeFilesystem)
+}
+
+// AccessModeOf returns the access mode for a new claim of a Volume.
+func AccessModeOf(o *v1alpha1.VolumeObject) corev1.PersistentVolumeAccessMode {
+	if o.Spec.Sharing != "" {
+		return corev1.ReadWriteMany
+	}
+	recorded := corev1.PersistentVolumeAccessMode(o.Annotations[AnnotationAccessMode])
+	return WriteMode(&corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{recorded}})
 }
 
 // ManageOnlyVolumeName is a merge patch that releases the kubectl plugin's ownership of the other

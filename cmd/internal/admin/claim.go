@@ -31,13 +31,9 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 	if err := cmp.Or(c.CheckStorageClass(ctx, storageClass), claims.CheckClaimable(o)); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
-	mode := corev1.ReadWriteOnce
-	if o.Spec.Sharing != "" {
-		mode = corev1.ReadWriteMany
-	}
 	claim := &corev1.PersistentVolumeClaim{Namespace: c.Namespace, Name: name,
 		Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &storageClass, VolumeMode: pvc.ModeOf(o),
-			AccessModes: []corev1.PersistentVolumeAccessMode{mode},
+			AccessModes: []corev1.PersistentVolumeAccessMode{pvc.AccessModeOf(o)},
 			Resources:   corev1.VolumeResourceRequirements{Requests: pvc.Storage(o.Spec.Size)}}}
 	if pv, err := c.freePV(ctx, o, name); apierrors.IsForbidden(err) { // the controller writes the PersistentVolume
 		claim.Annotations = map[string]string{v1alpha1.AnnotationVolume: o.Name}
@@ -60,7 +56,7 @@ func (c *Cluster) Claim(ctx context.Context, volumeName, name, storageClass stri
 // bind creates a claim, and reserves a PersistentVolume of the Volume for it. pv is empty if there is none yet.
 func (c *Cluster) bind(ctx context.Context, o *v1alpha1.VolumeObject, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) error {
 	if claim.Spec.VolumeName = cmp.Or(pv.Name, "remora-"+o.ID()); pv.Name != "" {
-		claim.Spec.AccessModes = pv.Spec.AccessModes // the Volume does not record ReadWriteOncePod, for example
+		claim.Spec.AccessModes = pv.Spec.AccessModes // the Volume records only one
 	}
 	err := c.createClaim(ctx, claim)
 	if err != nil {

@@ -36,6 +36,10 @@ func (p *pass) reconcileBound(pv *corev1.PersistentVolume, c *corev1.PersistentV
 		p.write(rules.Update, o)
 	case lacksImportMark(o, pv):
 		p.markImported(o, pv)
+	case o.Spec.Sharing == "" && pvc.AccessModeOf(o) != pvc.WriteMode(&c.Spec):
+		o = o.DeepCopy()
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, pvc.AnnotationAccessMode, string(pvc.WriteMode(&c.Spec)))
+		p.write(rules.Update, o)
 	default:
 		p.finishImport(o)
 		if from, ok := c.Annotations[spec.Domain+"/"+spec.AttrFrom]; ok && from != o.Spec.From {

@@ -154,6 +154,16 @@ func TestARetainedVolumeGoesToTheNextClaim(t *testing.T) {
 	}
 }
 
+func TestAnUndeletedVolumeKnowsItsAccessMode(t *testing.T) {
+	w := newBoundWorld(t)
+	require.NotContains(t, w.Volumes[0].Annotations, pvc.AnnotationAccessMode)
+	for _, mode := range []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOncePod, corev1.ReadWriteMany, corev1.ReadWriteOnce} {
+		w.Claims[0].Spec.AccessModes = []corev1.PersistentVolumeAccessMode{mode}
+		require.Equal(t, []string{"update Volume"}, w.settle())
+		require.Equal(t, mode, pvc.AccessModeOf(volume.Undeleted(w.Volumes[0])))
+	}
+}
+
 func TestAHandWrittenPVTakesNoVolumeAway(t *testing.T) {
 	for want, namespace := range map[string]string{"belongs to claim data": "shop", "has not granted its data to namespace other": "other"} {
 		w := newBoundWorld(t)
