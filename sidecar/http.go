@@ -42,7 +42,6 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.HandleFunc("POST /snapshots/diff", localOnly(s.diffSnapshots))
 	if l.Addr().Network() == "unix" { // only the socket's owner can reach these endpoints
 		mux.HandleFunc("GET /verify", s.reporter.ServeVerify)
-		mux.HandleFunc("GET /verify-cold", s.volumeHandler((*volume).verifyCold))
 		mux.HandleFunc("POST /leave", s.host.ServeShutdownPermit)
 		mux.HandleFunc("DELETE /leave", s.host.ServeShutdownPermit)
 		for _, op := range snapshotapi.Ops() {

@@ -14,7 +14,7 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// observe registers the endpoints that the commands top, trace and ui use.
+// observe registers the endpoints that the commands top, trace, ui and verify use.
 func (s *sidecar) observe(mux *http.ServeMux) {
 	mux.HandleFunc("GET /activity", localOnly(s.trace.ServeActivity))
 	mux.HandleFunc("GET /traces", localOnly(s.trace.ServeTraces))
@@ -22,6 +22,8 @@ func (s *sidecar) observe(mux *http.ServeMux) {
 	mux.HandleFunc("GET /trace-rule", localOnly(s.volumeHandler((*volume).traceRule)))
 	mux.HandleFunc("PUT /trace-rule", localOnly(s.volumeHandler((*volume).setTraceRule)))
 	mux.HandleFunc("GET /snapshots", localOnly(s.volumeHandler((*volume).listSnapshots)))
+	mux.HandleFunc("GET /verify-cold", localOnly(s.volumeHandler((*volume).verifyCold)))
+	mux.HandleFunc("POST /verify-cold", localOnly(s.volumeHandler((*volume).verifyCold)))
 }
 
 // localOnly restricts a handler to Unix sockets and the pod's loopback address, where

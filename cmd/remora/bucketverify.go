@@ -33,7 +33,8 @@ fails if a snapshot is corrupt.
 
 Without @N, the command also checks the catalog, the inventory and the wrapped keys, which
 "remora bucket repair" can rebuild. If the volume is mounted in dev mode, its sidecar checks the
-volume's cold data and lists the files whose content is missing from the bucket.`,
+volume's cold data and lists the files whose content is missing from the bucket. In a cluster,
+"kubectl remora verify --cold" does that.`,
 		Example: `  remora bucket verify data-db-0
   remora bucket verify data-db-0@3 --key data-db-0.key --bucket https://HOST/BUCKET`,
 		Args: oneName("volume", "data-db-0"),

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/cmd/internal/portforward"
 	"github.com/remora-storage/remora/cmd/internal/warm"
+	"github.com/remora-storage/remora/internal/plain"
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
@@ -96,26 +98,35 @@ func readVolume(ctx context.Context, s *portforward.Sidecars, pod, volume string
 	return status.Volume{}, err
 }
 
+// ownerSidecars returns the client that reaches the sidecar of o.Status.OwnerPod, or why no sidecar can
+// perform an action on the volume, such as "warm it".
+func (c *Cluster) ownerSidecars(ctx context.Context, o *v1alpha1.VolumeObject, name, action string,
+) (*portforward.Sidecars, error) {
+	if o.KeeperOwned() {
+		return nil, fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can %s; "+
+			"read the files in one of its pods instead", name, action)
+	}
+	s, err := c.Sidecars(o.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	running, err := s.Pods(ctx)
+	if err == nil && !slices.Contains(running, o.Status.OwnerPod) {
+		err = fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can %s; "+
+			"start a pod that mounts the volume, and retry", name, action)
+	}
+	return s, err
+}
+
 // Warm downloads the cold data of a volume or claim, or of a path in it, to the node of its pod.
 func (c *Cluster) Warm(ctx context.Context, name, path string) error {
 	o, err := c.VolumeOrClaim(ctx, name)
 	if err != nil {
 		return err
-	} else if o.KeeperOwned() {
-		return fmt.Errorf("volume %s is shared across nodes or mounted remotely, so no pod's sidecar can warm it; "+
-			"read the files in one of its pods instead", name)
 	}
-	s, err := c.Sidecars(o.Namespace)
+	s, err := c.ownerSidecars(ctx, o, name, "warm it")
 	if err != nil {
 		return err
-	}
-	running, err := s.Pods(ctx)
-	if err != nil {
-		return err
-	}
-	if !slices.Contains(running, o.Status.OwnerPod) {
-		return fmt.Errorf("no running pod uses volume %s, and only a pod's sidecar can warm it; "+
-			"start a pod that mounts the volume, and retry", name)
 	}
 	err = warm.Run(ctx, s, warm.Request{Pod: o.Status.OwnerPod, Volume: o.Name, Path: path}, c.Out)
 	if errors.Is(err, portforward.ErrHostNetwork) {
@@ -123,4 +134,45 @@ func (c *Cluster) Warm(ctx context.Context, name, path string) error {
 			"read the files in the pod instead", name, o.Status.OwnerPod)
 	}
 	return err
+}
+
+// VerifyCold makes the sidecar of a volume or claim download its cold data, and prints the files whose
+// content is missing from the bucket. It returns an error if there are any.
+func (c *Cluster) VerifyCold(ctx context.Context, name string) error {
+	o, err := c.VolumeOrClaim(ctx, name)
+	if err != nil {
+		return err
+	}
+	s, err := c.ownerSidecars(ctx, o, name, "verify its cold data")
+	if err != nil {
+		return err
+	}
+	var verdict struct {
+		Bytes     uint64
+		Lost      []string
+		Damage    string
+		Elsewhere bool
+	}
+	query := url.Values{"volume": {o.Name}, "read": {"true"}}.Encode()
+	body, err := s.Post(ctx, o.Status.OwnerPod, "/verify-cold?"+query)
+	if err == nil {
+		defer body.Close()
+		err = json.NewDecoder(body).Decode(&verdict)
+	}
+	if err != nil {
+		return fmt.Errorf("verify the cold data of %s: pod %s: %w", name, o.Status.OwnerPod, err)
+	}
+	for _, path := range verdict.Lost {
+		c.PrintLine("%s: content of %q is missing from the bucket", name, path)
+	}
+	switch damage := plain.Line(verdict.Damage); {
+	case verdict.Elsewhere:
+		return fmt.Errorf("%s: cold data is NOT IN THIS BUCKET, and is probably intact elsewhere: %s; fix: restore the "+
+			"class's bucket, and recreate the pod", name, damage)
+	case len(verdict.Lost) > 0:
+		return fmt.Errorf("%s: %s; fix: put the objects back from a backup or from older object versions. Only if you "+
+			"have neither, delete or overwrite the files named above", name, damage)
+	}
+	c.PrintLine("%s, %s of cold data: ok", name, status.FormatBytes(verdict.Bytes))
+	return nil
 }

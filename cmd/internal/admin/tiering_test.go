@@ -32,6 +32,15 @@ func TestWarmReachesThePod(t *testing.T) {
 	require.ErrorContains(t, c.Warm(t.Context(), "data-old", ""), "pod old: the pod's sidecar is older")
 }
 
+func TestVerifyColdNamesTheLostFiles(t *testing.T) {
+	var out strings.Builder
+	c := tieredCluster(t, &out, nil)
+	require.ErrorContains(t, c.VerifyCold(t.Context(), "claim"), "pack 1-0 is missing")
+	require.Equal(t, `claim: content of "/reports/1" is missing from the bucket`+"\n", out.String())
+	require.ErrorContains(t, c.VerifyCold(t.Context(), "data-gone"), "no running pod uses volume data-gone")
+	require.ErrorContains(t, c.VerifyCold(t.Context(), "data-old"), "pod old: the pod's sidecar is older")
+}
+
 // cancelOnWrite is an io.Writer that cancels a context.
 type cancelOnWrite context.CancelFunc
 

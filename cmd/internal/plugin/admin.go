@@ -83,7 +83,14 @@ func verifyCommand() *cobra.Command {
 		Example: "  kubectl remora verify -n shop data-db-0 --scrub"}
 	scrub := c.Flags().Bool("scrub", false, "also read all content, and repair corrupt blocks from other replicas")
 	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
+	cold := c.Flags().Bool("cold", false,
+		"instead, download the volume's cold data, and list the files whose content is missing from the bucket")
+	c.MarkFlagsMutuallyExclusive("cold", "scrub")
+	c.MarkFlagsMutuallyExclusive("cold", "timeout")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
+		if *cold {
+			return in.VerifyCold(ctx, args[0])
+		}
 		return replicas.Verify(ctx, in, args[0], *scrub, *limit)
 	})
 }

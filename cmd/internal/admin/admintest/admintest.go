@@ -85,6 +85,8 @@ func serveSidecar(pod string, stream io.ReadWriter, disconnected chan<- bool) {
 		case pod == "old":
 		case q.URL.Path == "/snapshots/diff":
 			code, body = 200, diffResponse(q)
+		case q.URL.Path == "/verify-cold" && q.FormValue("volume") == "data-db" && q.FormValue("read") == "true":
+			code, body = 200, `{"bytes": 2048, "lost": ["/reports/1"], "damage": "pack 1-0 is missing"}`
 		case q.FormValue("path") == "endless":
 			fmt.Fprint(stream, "HTTP/1.1 200 OK\r\n\r\n{}\n")
 			_, _ = io.Copy(io.Discard, in)
