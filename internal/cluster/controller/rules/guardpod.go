@@ -10,6 +10,7 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/volume/pvc"
 	"github.com/remora-storage/remora/webhook"
 )
 
@@ -73,7 +74,7 @@ func (p *guardRules) canLeave(o *v1alpha1.VolumeObject, node string) bool {
 func (p *guardRules) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObject) {
 	single := func(o *v1alpha1.VolumeObject) bool { return len(o.Status.Nodes) < 2 }
 	if len(volumes) == 0 || slices.ContainsFunc(volumes, single) ||
-		len(volumes) < len(webhook.VolumesOf(pod.Annotations))+len(webhook.ProvisionedOf(pod.Annotations)) {
+		len(volumes) < len(webhook.VolumesOf(pod.Annotations))+p.countOwnClaims(pod) {
 		return
 	}
 	var removals []string
@@ -86,6 +87,19 @@ func (p *guardRules) releasePod(pod *corev1.Pod, volumes []*v1alpha1.VolumeObjec
 		p.actions = append(p.actions,
 			Action{Verb: Patch, Object: pod, Patch: `{"metadata":{"annotations":{` + strings.Join(removals, ",") + `}}}`})
 	}
+}
+
+// countOwnClaims returns how many of the claims for which a ready pod was injected are Remora's. A claim
+// whose class was unknown then, and that has no Volume now, belongs to another driver.
+func (p *guardRules) countOwnClaims(pod *corev1.Pod) (n int) {
+	uses := pvc.Uses(pod)
+	for _, claim := range webhook.ProvisionedOf(pod.Annotations) {
+		bound := func(u pvc.Use) bool { return u.Volume == claim.Volume && p.Bound[pod.Namespace+"/"+u.Claim] != nil }
+		if claim.Class != "" || slices.ContainsFunc(uses, bound) {
+			n++
+		}
+	}
+	return n
 }
 
 func (p *guardRules) annotateGuard(guard *corev1.Pod) {

@@ -99,3 +99,19 @@ func TestAnOlderPodIsReleasedToAutoscalers(t *testing.T) {
 		require.Equal(t, keeps, pod.Annotations[annotationDoNotDisrupt] != "", pod.Name)
 	}
 }
+
+func TestAClaimOfAnotherDriverDoesNotKeepAutoscalersAway(t *testing.T) {
+	// A claim with a class is Remora's, so its Volume may still turn out to have one replica.
+	for class, keeps := range map[string]bool{"": false, "local": true} {
+		w := newWorld(t, 3)
+		pod := w.Pods[0]
+		pod.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "logs"}}}}
+		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{Name: "logs",
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "logs"}})
+		pod.Annotations[annotationDoNotDisrupt] = "true"
+		pod.Annotations[spec.KeyStatus] = `{"volumes":["data"],"annotations":["karpenter.sh/do-not-disrupt"],` +
+			`"provisioned":[{"volume":"logs","class":"` + class + `"}]}`
+		w.run(3 * time.Second)
+		require.Equal(t, keeps, w.Pods[0].Annotations[annotationDoNotDisrupt] != "", "class %q", class)
+	}
+}
