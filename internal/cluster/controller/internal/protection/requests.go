@@ -22,8 +22,10 @@ func readRequests(ctx context.Context, live client.Reader, namespace string) (al
 	if err := live.List(ctx, &claims, client.InNamespace(namespace)); err != nil {
 		return nil, fmt.Errorf("list PersistentVolumeClaims: %w", err)
 	}
+	byClaim := map[string]string{} // the value of "from" in each claim
 	for _, c := range claims.Items {
 		from := c.Annotations[spec.Domain+"/"+spec.AttrFrom]
+		byClaim[c.Name] = from
 		if from != "" && c.DeletionTimestamp == nil && (c.Spec.VolumeName == "" || c.Status.Phase == corev1.ClaimPending) {
 			all = append(all, needs.Request{By: needs.Dependent{Kind: needs.KindClaim, Namespace: namespace, Name: c.Name}, From: from})
 		}
@@ -36,15 +38,30 @@ func readRequests(ctx context.Context, live client.Reader, namespace string) (al
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		all = append(all, requestsOfPod(pod)...)
-		owner := metav1.GetControllerOf(pod)
-		for _, use := range spec.BucketUsesOf(pod) {
-			if use.From != "" && !use.Lazy && owner != nil && owner.Kind == string(needs.KindStatefulSet) {
-				bySet[owner.Name] = append(bySet[owner.Name], use.From)
+		if owner := metav1.GetControllerOf(pod); owner != nil && owner.Kind == string(needs.KindStatefulSet) {
+			for _, from := range sourcesOf(pod, byClaim) {
+				bySet[owner.Name] = append(bySet[owner.Name], from)
 			}
 		}
 	}
 	more, err := requestsOfStatefulSets(ctx, live, namespace, bySet)
 	return append(all, more...), err
+}
+
+// sourcesOf returns the values of "from" in a pod's annotated volumes and claims. A StatefulSet gives
+// its later pods and their claims the same values.
+func sourcesOf(pod *corev1.Pod, byClaim map[string]string) (froms []string) {
+	for _, use := range spec.BucketUsesOf(pod) {
+		if use.From != "" && !use.Lazy {
+			froms = append(froms, use.From)
+		}
+	}
+	for _, v := range pod.Spec.Volumes {
+		if c := v.PersistentVolumeClaim; c != nil && byClaim[c.ClaimName] != "" {
+			froms = append(froms, byClaim[c.ClaimName])
+		}
+	}
+	return froms
 }
 
 // requestsOfPod returns the requests for a pod's annotated volumes, whose Volumes record a restore only
