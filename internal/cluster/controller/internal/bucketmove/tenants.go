@@ -125,7 +125,7 @@ func (j *job) checkStandbys() error {
 	for _, o := range j.State().Volumes {
 		if volume.ActivityOf(o).Fenced && slices.Contains(j.classes, o.Spec.Class) {
 			return fmt.Errorf("volume %s/%s can have standbys, whose sites must share one bucket; fix: restore "+
-				"spec.bucket, and restore the volume's snapshot into a class with the new bucket", o.Namespace, o.Name)
+				"spec.bucket, and clone the claim (dataSource) into a class with the new bucket", o.Namespace, o.Name)
 		}
 	}
 	return nil
