@@ -13,7 +13,7 @@ import (
 
 // TestSizeAndFSGroup checks, in file and block mode, that a new pod gets a Volume's increased size
 // and, through fsGroup, can write the files of a previous user. A sidecar restart must not apply
-// fsGroup again.
+// fsGroup again. A raised size annotation applies if it fits, and otherwise does not block the pod.
 func TestSizeAndFSGroup(t *testing.T) {
 	parallel(t)
 	s := newSpace(t)
@@ -28,6 +28,11 @@ containers: [{name: app, image: %[2]s, args: [wait], %[3]s, volumeMounts: [{name
 	run := func(volume, script string) string {
 		return strings.TrimSpace(s.kubectl("exec", "p", "-c", "app", "--", "sh", "-ec", "cd /"+volume+"; "+script))
 	}
+	mebibytes := func(volume string) int {
+		n, err := strconv.Atoi(strings.Fields(run(volume, "df -Pm . | tail -n 1"))[1])
+		require.NoError(t, err)
+		return n
+	}
 	s.apply(pod(1000))
 	s.ready("p")
 	for _, v := range volumes {
@@ -39,15 +44,22 @@ containers: [{name: app, image: %[2]s, args: [wait], %[3]s, volumeMounts: [{name
 	s.ready("p")
 	for _, v := range volumes {
 		require.Equal(t, "1000:2000 2770\n1000:2000 660", run(v, "echo two >>d/f; stat -c '%u:%g %a' d d/f"), v)
-		mebibytes, err := strconv.Atoi(strings.Fields(run(v, "df -Pm . | tail -n 1"))[1])
-		require.NoError(t, err)
-		require.Greater(t, mebibytes, 250, v)
+		require.Greater(t, mebibytes(v), 250, v)
 		run(v, "umask 077; echo secret >private; sync")
 	}
 	s.restartSidecar("p")
 	for _, v := range volumes {
 		require.Equal(t, "600", run(v, "stat -c %a private"), v)
 	}
+
+	s.kubectl("delete", "pod", "p")
+	s.apply(strings.NewReplacer("data.remora.dev/size: 100Mi", "data.remora.dev/size: 900Ti",
+		"disk.remora.dev/size: 100Mi", "disk.remora.dev/size: 600Mi").Replace(pod(2000)))
+	s.ready("p")
+	s.awaitEvent("p", "NoSuitableDisk", "Volume data-p keeps its size of 300Mi")
+	require.Equal(t, 300, mebibytes("data"))
+	s.until("the grown file system", func() bool { return mebibytes("disk") > 500 })
+	require.EqualValues(t, 600<<20, s.object("disk-p").Spec.Size)
 }
 
 // TestClaimIsNotShared checks that a claim that Remora has already replaced does not yield a
