@@ -1,9 +1,9 @@
 package webhook
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
