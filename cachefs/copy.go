@@ -69,6 +69,16 @@ func (fs *FS) copyRange(f *fetcher, from meta.Ino, off uint64, to meta.Ino, toOf
 	return fs.write(f, to, toOff, buf[:got], setIDByCaller, int(asked))
 }
 
+// CopyCost returns the most bytes of data that a call of CopyRange would now write. Callers ask for
+// far more than one call copies, and holes cost nothing. Errors are left to CopyRange.
+func (fs *FS) CopyCost(from meta.Ino, off, toOff, n uint64) int64 {
+	length, hole, err := fs.segment(from, off)
+	if err != nil || hole {
+		return 0
+	}
+	return int64(min(n, length, record.ChunkSize-toOff%record.ChunkSize))
+}
+
 // segment returns the length of the run of data, or of the hole, that starts at off. The length is
 // 0 at EOF, and at most one chunk for data.
 func (fs *FS) segment(ino meta.Ino, off uint64) (length uint64, hole bool, err error) {

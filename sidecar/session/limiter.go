@@ -3,6 +3,7 @@ package session
 import (
 	"encoding/binary"
 
+	"github.com/remora-storage/remora/cachefs/meta"
 	"github.com/remora-storage/remora/telemetry"
 )
 
@@ -22,7 +23,7 @@ func (w *worker) awaitLimits(opcode uint32) error {
 	if s.cfg.Limiter == nil || !s.cfg.Limiter.Limited() || opcode != opRead && !changes(opcode) {
 		return nil
 	}
-	bytes := transferSize(w.in.b[:w.size])
+	bytes := s.transferSize(w.in.b[:w.size])
 	w.waits++
 	w.bufMu.Unlock()
 	s.inFlight.RUnlock()
@@ -35,12 +36,14 @@ func (w *worker) awaitLimits(opcode uint32) error {
 	return nil
 }
 
-// transferSize returns the size in the fuse_read_in or fuse_write_in of a request, or 0 for any other
-// request.
-func transferSize(in []byte) int64 {
-	const sizeOffset = inHeaderSize + 16
-	if op := opcode(in); op != opRead && op != opWrite || len(in) < sizeOffset+4 {
-		return 0
+// transferSize returns the bytes that a read, a write or a copy transfers, or 0 for any other request.
+func (s *Session) transferSize(in []byte) int64 {
+	le, body := binary.LittleEndian, in[inHeaderSize:]
+	switch op := opcode(in); {
+	case (op == opRead || op == opWrite) && len(body) >= 20: // fuse_read_in or fuse_write_in
+		return int64(le.Uint32(body[16:]))
+	case (op == opCopyFileRange || op == opCopyFileRange64) && len(body) >= 48: // fuse_copy_file_range_in
+		return s.fs.CopyCost(meta.Ino(le.Uint64(in[16:])), le.Uint64(body[8:]), le.Uint64(body[32:]), le.Uint64(body[40:]))
 	}
-	return int64(binary.LittleEndian.Uint32(in[sizeOffset:]))
+	return 0
 }

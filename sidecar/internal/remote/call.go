@@ -181,6 +181,8 @@ func (k *call) admit(op *operation) error {
 		bytes := int64(0)
 		if k.Op == OpRead || k.Op == OpWrite {
 			bytes = int64(len(k.Data)) + int64(min(k.Length, MaxData))
+		} else if k.Op == OpCopyRange {
+			bytes = k.fs.CopyCost(k.Ino, k.Offset, k.ToOffset, k.Length)
 		}
 		k.c.s.cfg.Limiter.Wait(k.ctx.Done(), k.caller.IO, bytes, op.class == changes)
 	}

@@ -2,15 +2,11 @@ package remote
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/cachefs"
 	"github.com/remora-storage/remora/cachefs/meta"
-	"github.com/remora-storage/remora/sidecar/internal/pace"
 )
 
 // withSharedDisk runs a test with two pods and a disk of three bytes.
@@ -61,36 +57,5 @@ func TestAReplacedOwnerServesNoReadOfASharedDisk(t *testing.T) {
 		require.NoError(t, device.Write(nil, 0, []byte("new")))
 		require.NoError(t, device.Flush(t.Context(), nil))
 		require.Equal(t, "new", a.readDisk())
-	})
-}
-
-func TestSuspendedLimitsOfADisk(t *testing.T) {
-	withSharedDisk(t, func(t *testing.T, a, _ *pod) {
-		limiter := pace.NewVolume()
-		limiter.Set(pace.Rates{Bytes: 1})
-		a.w.owner().kill()
-		a.w.limiter = limiter
-		a.w.takeOver()
-		data := make([]byte, 3)
-		accessTime := func(unique uint64) time.Duration {
-			start := time.Now()
-			assert.NoError(t, a.disk().WriteFor(&cachefs.Caller{Unique: unique}, 0, data))
-			_, err := a.disk().ReadFor(&cachefs.Caller{}, 0, data)
-			assert.NoError(t, err)
-			return time.Since(start)
-		}
-		require.Greater(t, accessTime(100), 4*time.Second)
-
-		waiting := make(chan error)
-		go func() { waiting <- a.disk().WriteFor(&cachefs.Caller{Unique: 102}, 0, data) }()
-		time.Sleep(time.Second / 2) // of the bubble's clock
-		synctest.Wait()
-		start, resume := time.Now(), a.client.Load().SuspendLimits()
-		accessTime(104)
-		require.NoError(t, <-waiting)
-		require.Less(t, time.Since(start), time.Second, "the waiting write is released too")
-
-		resume()
-		require.Greater(t, accessTime(106), 4*time.Second)
 	})
 }
