@@ -15,6 +15,8 @@ const (
 
 	adviceRedundant = "One of two redundant copies is corrupt. Start the volume: Remora rewrites it."
 
+	adviceHeaderCopy = "No action is needed: the copy is replaced when its journal segment is reused."
+
 	adviceBlocks = "Copy the disk directory first (cp -a --sparse=always). If the volume has other replicas, start it " +
 		"and run `remora verify VOLUME --scrub` (in a cluster: `kubectl remora verify`), which repairs the blocks. " +
 		"If this is the only replica, all other blocks are still readable: start the volume, find the files with " +

@@ -36,6 +36,6 @@ func (d *diskCheck) headerCopy(path string) error {
 		d.note(path, "journal", where, "the copy of the segment's header is incomplete, as after a power cut: the header is used")
 		return nil
 	}
-	d.findWith(adviceRedundant, path, "journal", where, "the copy of the segment's header is corrupt: the header is valid and is used")
+	d.findWith(adviceHeaderCopy, path, "journal", where, "the copy of the segment's header is corrupt: the header is valid and is used")
 	return nil
 }
