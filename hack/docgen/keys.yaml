@@ -32,7 +32,7 @@
       text: 'The namespaces that may [import its volumes](../backup/velero.md#the-data-mover).'
     adopt:
       kind: annotation
-      text: 'The names or IDs of the Volumes that nodes may recreate from the data of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
+      text: 'The names or IDs of the Volumes that nodes may recreate only on request, such as those of an earlier namespace with this name. Set it with `kubectl remora adopt`.'
     abandon:
       kind: annotation
       text: 'The IDs of volumes that nodes must not recreate, and whose names are free. Set it with `kubectl remora adopt --abandon`.'
@@ -43,7 +43,7 @@
       text: 'The pod''s [annotated volumes](../use/annotations.md). That page also lists the keys `VOLUME.remora.dev/...`.'
     inject:
       kind: annotation or label
-      text: '`"false"` opts the pod out. As a label, it also bypasses the webhook.'
+      text: '`"false"` opts the pod out. As a label, it also bypasses the injecting webhook.'
     port:
       kind: annotation
       text: 'The [sidecar''s port](components.md#the-sidecars-port).'
@@ -92,10 +92,10 @@
       text: 'The ID of the volume''s only replica, which the node must [delete](../operate/disks.md#delete-a-single-replica-volume).'
     key-holder:
       kind: annotation
-      text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of a volume with one replica. The controller sets it.'
+      text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of an encrypted volume with one replica. The controller sets it.'
     access-mode:
       kind: annotation
-      text: 'The access mode that `kubectl remora claim` gives the next claim. The controller copies it from the current one.'
+      text: 'The access mode that `kubectl remora claim` gives the next claim. The controller copies it from the current one, except for a shared volume.'
     awaits-claim:
       kind: annotation
       text: 'Marks an [adopted](../operate/operations.md#recover-from-a-lost-etcd) Volume that the next claim with its `spec.claim` gets.'
@@ -126,7 +126,7 @@
       text: 'The name of the annotated volume in its pod. On a new claim, `kubectl remora claim` names the Volume to bind. On a Secret, the key''s Volume.'
     slot:
       kind: label of a Volume
-      text: 'The pod, or the position in a workload, that an annotated volume belongs to.'
+      text: 'The pod, or the position in a workload, that an annotated volume belongs to. Absent if the name is too long for a label.'
     claim-uid:
       kind: label of a Volume
       text: 'The UID of its claim.'
@@ -156,7 +156,7 @@
       text: 'The Volume that has imported its data into another namespace.'
     schedule:
       kind: label of a Snapshot
-      text: 'The schedule that created it.'
+      text: 'The SnapshotSchedule that created it, or the name of another series, such as that of a class''s schedule.'
     imported:
       kind: annotation of a Snapshot
       text: 'The object was created for a snapshot that was found in the bucket.'
