@@ -4,7 +4,8 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	lagDesc = prometheus.NewDesc("remora_bucket_log_lag_seconds",
-		"Time since the shipped log was last complete. At most this much work is lost if all nodes fail.",
+		"Time since the shipped log was last complete, or since this process began to ship it if that is later. "+
+			"Writes of this period can be lost if all nodes fail.",
 		[]string{"volume"}, nil)
 	queuedDesc = prometheus.NewDesc("remora_bucket_log_queued_bytes",
 		"Bytes of log records and segments queued in memory for upload. At 64 MiB, records are dropped.",

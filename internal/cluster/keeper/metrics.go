@@ -35,7 +35,8 @@ func newMetrics() metrics {
 		registry: prometheus.NewRegistry(),
 		connections: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_connections_total",
 			Help: "Connections to the peer port, by outcome: handed_over, no_hello (no TLS ClientHello), " +
-				"echoed (a node has tested its link), unknown_tenant or process_away (the tenant's process is unavailable)."}, []string{"outcome"}),
+				"echoed (a node has tested its link), unknown_tenant or process_away " +
+				"(the tenant's process or the bucket relay is unavailable)."}, []string{"outcome"}),
 		relayed: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "remora_keeper_bucket_requests_total",
 			Help: "Requests relayed to a bucket. The outcomes exists, changed and not_found are not errors."},
 			[]string{"tenant", "outcome"}),

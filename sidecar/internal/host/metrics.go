@@ -29,7 +29,7 @@ var (
 	replicaKept = describeReplica("kept_bytes",
 		"Bytes of log records that a witness retains for replicas that may still need them.")
 	volumeCopies = prometheus.NewDesc("remora_volume_copies",
-		"Replicas of the volume that the Volume object does not mark as lost.", []string{"volume"}, nil)
+		"Voting replicas, without the witness, that the Volume object does not mark as lost.", []string{"volume"}, nil)
 	volumeDesired = prometheus.NewDesc("remora_volume_desired_copies",
 		"Replicas that the volume should have.", []string{"volume"}, nil)
 	replicaRoom = describeReplica("room_bytes",

@@ -28,9 +28,10 @@ func NewOperations(r *telemetry.Recorder) *Operations {
 func newOperationDuration() *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "remora_bucket_snapshot_duration_seconds",
-		Help: "Duration of bucket operations: uploading a snapshot (create), deleting old snapshots and " +
-			"garbage (clean), restoring or copying a volume (restore, clone), " +
-			"moving cold data (evict, fill, warm, readahead), and uploading a log segment (ship).",
+		Help: "Duration of bucket operations, such as taking and uploading a snapshot (freeze, create), " +
+			"deleting old snapshots and garbage (clean), verifying packs (scrub), " +
+			"restoring or copying a volume (restore, revert, clone), " +
+			"moving cold data (evict, fill, warm, prefetch, readahead), and uploading a log segment (ship).",
 		Buckets: []float64{.1, 1, 10, 60, 600, 3600},
 	}, []string{"volume", "operation", "outcome"})
 }

@@ -57,7 +57,8 @@ func NewMetrics(r prometheus.Registerer) Metrics {
 	m := Metrics{
 		lastSuccess: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "remora_controller_schedule_last_success_timestamp_seconds",
-			Help: "Time of a SnapshotSchedule's newest stored snapshot, or the schedule's creation time if it has none."},
+			Help: "Time of a SnapshotSchedule's newest stored snapshot, or the schedule's creation time if it has none. " +
+				"Absent while the schedule is suspended."},
 			[]string{"tenant", "schedule"}),
 		held: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "remora_controller_snapshot_hold_seconds",
 			Help:    "Longest time for which a snapshot of several volumes blocked their writes.",

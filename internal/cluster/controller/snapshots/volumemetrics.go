@@ -11,7 +11,8 @@ import (
 
 var (
 	recoveryPointDesc = prometheus.NewDesc("remora_controller_volume_recovery_point_timestamp_seconds",
-		"Time of a volume's newest stored snapshot, or 0 if it has none. Absent for a volume without data, a bucket or a schedule.",
+		"Time of a volume's newest stored snapshot, or 0 if it has none. Absent for a volume that is read-only, "+
+			"is a standby, has no data yet, or has neither a bucket nor a schedule.",
 		[]string{"tenant", "volume", "claim"}, nil)
 	deadlineDesc = prometheus.NewDesc("remora_controller_volume_snapshot_deadline_timestamp_seconds",
 		"Time after which a volume's next scheduled snapshot is overdue. Absent if no schedule covers the volume.",
