@@ -39,8 +39,8 @@ func readRequests(ctx context.Context, live client.Reader, namespace string) (al
 		pod := &pods.Items[i]
 		all = append(all, requestsOfPod(pod)...)
 		if owner := metav1.GetControllerOf(pod); owner != nil && owner.Kind == string(needs.KindStatefulSet) {
-			for _, from := range sourcesOf(pod, byClaim) {
-				bySet[owner.Name] = append(bySet[owner.Name], from)
+			if froms := sourcesOf(pod, byClaim); len(froms) > 0 {
+				bySet[owner.Name] = append(bySet[owner.Name], froms...)
 			}
 		}
 	}
