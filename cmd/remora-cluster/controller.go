@@ -65,7 +65,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 	f.BoolVar(&cfg.RequestNodes, "request-nodes", cfg.RequestNodes,
 		"create a pending pod if no node can take a replica, so that an autoscaler adds one")
 	f.StringVar(&cfg.SidecarImage, "sidecar-image", os.Getenv("SIDECAR_IMAGE"),
-		"upgrade the sidecars of running pods to this image, one at a time; empty disables upgrades "+
+		"upgrade the sidecars of running pods in node mode to this image, one at a time; empty disables upgrades "+
 			"(default SIDECAR_IMAGE of the environment)")
 	f.DurationVar(&cfg.Schedules.MinInterval, "min-schedule-interval", time.Minute,
 		"least time between two snapshots of a SnapshotSchedule; more frequent schedules are slowed down")

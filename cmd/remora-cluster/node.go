@@ -29,7 +29,7 @@ func nodeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "node",
 		Short: "Run the CSI node plugin, which mounts volumes for a node's pods",
-		Long: `Run the node plugin, the CSI driver for inline volumes of type remora.dev. The DaemonSet remora-node
+		Long: `Run the node plugin, the CSI driver for annotated volumes and claims. The DaemonSet remora-node
 runs this command.
 
 The plugin creates the FUSE mounts for the pods of one node, keeps their descriptors open across
@@ -99,7 +99,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 		"that classes can select (repeatable; default: --root; see docs/operate/disks.md)")
 	f.Float64Var(&cfg.Overcommit, "overcommit", 1,
 		"limit the total size of the replicas on a disk to `RATIO` times the space that they can use")
-	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill")
+	f.IntVar(&cfg.DiskShare, "disk-share", 100, "`PERCENT` of each disk that one namespace may fill, except with engine local")
 	f.Var(sizeFlag{&cluster.BackgroundRate}, "background-rate", "bytes per second for all rebuilds, scrubs and uploads on the node")
 	f.DurationVar(&cluster.SyncTarget, "sync-latency-target", 10*time.Millisecond,
 		"sync latency above which heavy tenants are slowed to a fair share of a disk; 0 turns fair shares off")

@@ -57,13 +57,13 @@ func addMaxLimitFlags(c *cobra.Command, l *v1alpha1.IOLimits) {
 		}
 		return errors.New("allowed is " + p.Allowed + "; " + p.Fix)
 	}
-	c.Flags().Func("max-iops", "limit every volume, of any class, to `N` reads and changes per second, at least "+
+	c.Flags().Func("max-iops", "limit each volume, except with engine local, to `N` reads and changes per second, at least "+
 		strconv.Itoa(v1alpha1.MinIOPS), func(text string) error {
 		iops, bad := spec.ParseIOPS(text)
 		l.IOPS = iops
 		return explain(bad)
 	})
-	c.Flags().Func("max-bandwidth", "limit every volume, of any class, to `RATE` bytes per second, such as 250Mi",
+	c.Flags().Func("max-bandwidth", "limit each volume, except with engine local, to `RATE` bytes per second, such as 250Mi",
 		func(text string) error {
 			rate, bad := spec.ParseBandwidth(text)
 			l.Bandwidth = rate

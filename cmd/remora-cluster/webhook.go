@@ -36,9 +36,9 @@ func webhookCommand() *cobra.Command {
 		Short: "Run the admission webhook, which injects sidecars into pods",
 		Long: `Run the admission webhook (docs/reference/components.md#webhook). The Deployment remora-webhook runs this command.
 
-In namespaces labeled remora.dev/injection=enabled, the webhook adds the sidecar to annotated pods
-when they are created, exactly as "remora inject" would. It rejects pods and workloads with invalid
-annotations, and reports all errors at once.
+In namespaces labeled remora.dev/injection=enabled, the webhook adds the sidecar to new pods that
+have annotated volumes or, in node mode, claims of Remora's StorageClasses. It rejects pods and
+workloads with invalid annotations, and reports all errors at once.
 
 The TLS certificate is read from --tls-dir and reloaded when it changes. With --self-signed, the
 webhook generates its own.

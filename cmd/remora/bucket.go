@@ -34,8 +34,8 @@ func bucketGCCommand() *cobra.Command {
 		Short: "Delete a volume's objects that no snapshot references",
 		Long: `Delete a volume's objects that no snapshot has referenced for at least one day.
 
-Every "remora snapshot create" also collects garbage. It is safe to run this command during uploads
-and restores, and to interrupt it at any time.
+Every "remora snapshot create" also collects garbage. Without --now, it is safe to run this command
+during uploads and restores. You can interrupt it at any time.
 
 The one-day grace period protects readers that do not pin their snapshot: "remora bucket verify"
 and restores that have read-only access to the bucket.`,

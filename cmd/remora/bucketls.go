@@ -45,8 +45,8 @@ func bucketLsCommand() *cobra.Command {
 		Short: "List the volumes in the bucket",
 		Long: `List the volumes in the bucket and the space that each one uses.
 
-Volume names and snapshot lists are encrypted. They are shown only for volumes whose key is in the
-dev directory (--dir) or is passed with --key.`,
+The name and the snapshots of an encrypted volume are shown only if its key is in the dev directory
+(--dir) or is passed with --key.`,
 		Example: "  remora bucket ls\n  remora bucket ls --bucket https://HOST/BUCKET --key a.key --key b.key",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -34,7 +34,8 @@ Each finding is printed on one line, followed by advice. The exit code is 1 if t
 A crash or power loss alone does not cause findings.
 
 For a block-backed volume, the command also runs "e2fsck -fn" or "xfs_repair -n" on a view of the disk.
-This requires root, /dev/fuse and a loop device.`,
+This requires root, /dev/fuse and a loop device. It is skipped for a raw device, and if it needs
+blocks that the replica does not have locally.`,
 		Example: "  remora check ./.remora-dev\n  remora check /var/lib/remora/default/disk-0 --keys /etc/remora/keys",
 		Args:    oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -67,7 +67,7 @@ Ctrl-C unmounts the volumes and exits. The data stays in DIR and is used again a
 	f.StringVar(&cfg.Dir, "dir", defaultDir, "dev directory `DIR` for data, sockets, logs and mounts; created if missing")
 	f.StringVar(&cfg.ReadyFile, "ready-file", "", "create the file `PATH` when all volumes are mounted")
 	f.IntVar(&cfg.Nodes, "nodes", 0,
-		"simulate `N` nodes (default: one per pod, and at least as many as a volume has replicas)")
+		"simulate `N` nodes (default: one per pod, and at least as many as a volume has replicas and witnesses)")
 	f.StringVar(&cfg.OTLP, "otlp-endpoint", "", "send traces to `URL`: http://HOST:4318, grpc://HOST:4317 or "+
 		"file:PATH (default: from OTEL_EXPORTER_OTLP_ENDPOINT and related variables, see docs/operate/tracing.md; "+
 		"otherwise DIR/traces/<pod>.jsonl)")

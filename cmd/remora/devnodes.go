@@ -25,9 +25,9 @@ func failNodeCommand() *cobra.Command {
 All processes on the node are killed immediately, its mounts are aborted (applications that use them
 get errors), and its disks are deleted unless you pass --keep-disk.
 
-An empty node replaces it, and the pods restart there. A replicated volume keeps every acknowledged
-write. A volume with a single replica is lost, and its pod cannot start. Lost replicas are rebuilt
-on the new node; "remora status" shows the progress.`,
+An empty node replaces it, and the pods restart there. A replicated volume that still has quorum
+keeps every acknowledged write. A volume whose only replica was on the node is lost, and its pod
+cannot start. Lost replicas are rebuilt on the new node; "remora status" shows the progress.`,
 		Example: `  remora dev fail-node node-0
   remora dev fail-node node-1 --replace-after 1m
   remora dev fail-node node-2 --keep-disk && remora dev return-node node-2`,
@@ -134,7 +134,8 @@ func replicasCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replicas VOLUME N",
 		Short: "Change the number of replicas of a volume while it is in use",
-		Long: `Change the number of replicas of a volume to 1, 3 or 5 while the volume is in use.
+		Long: `Change the number of replicas of a volume to 1, 3 or 5 while the volume is in use. A volume with a
+witness cannot be changed.
 
 New replicas are created on other nodes, and empty nodes are added if there are too few. A new
 replica counts toward quorum once it has all data; "remora status" shows the progress.

@@ -29,7 +29,8 @@ func keeperCommand() *cobra.Command {
 		Long: `Run the keeper, which serves the replicas on this node whose pods run elsewhere. It starts one
 process per namespace (docs/operate/replication.md). The DaemonSet remora-keeper runs this command.
 
-On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it.
+On SIGTERM, the keeper delays its shutdown until all volumes in use keep quorum without it, for at
+most --leave-wait.
 
 The standard OTEL_* variables configure the export of traces and metrics (docs/operate/tracing.md).`,
 		Args: noArgs,

@@ -39,9 +39,9 @@ Without @N, or with @latest, the newest state in the bucket is restored. If the 
 enables log shipping (spec.ship), that state is the end of the shipped log, and --at accepts any
 point in time that "remora snapshot list" shows.
 
-The new volume has one replica and its own key, and is complete when the command exits. To use it,
-restart "remora dev" with a manifest whose pod has a volume of that name (<volume>-<pod>). An
-existing volume is never changed.
+The new volume has one replica and, if it is encrypted, its own key. It is complete when the command
+exits. To use it, restart "remora dev" with a manifest whose pod has a volume of that name
+(<volume>-<pod>). An existing volume is never changed.
 
 With --lazy, the command exits once the metadata is restored. The volume then fetches content on
 demand and in the background, and "remora dev" needs the same bucket until that is complete.
@@ -53,7 +53,8 @@ refuses to start a pod on that volume. --abort discards an unfinished restore.
 
 If objects in the bucket are missing or corrupt, the command lists the affected files and byte
 ranges and creates no volume. With --accept-data-loss it restores everything else: the lost ranges
-read as zeros, the files get the suffix .remora-damaged, and the exit status is 3.`,
+read as zeros, and the exit status is 3. The affected files get the suffix .remora-damaged, except
+in a block-backed volume, where nothing marks them.`,
 		Example: `  remora restore data-db-0@1 --to data-copy-0
   remora restore data-db-0 --at -10m --to data-copy-0
   remora restore data-db-0 --to data-db-0 --dir /tmp/other --key data-db-0.key --bucket https://HOST/BUCKET

@@ -114,7 +114,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.StringVar(&cfg.Mode, "mode", "dev", "component that creates the mounts: dev, node (the node plugin) or privileged (remora hold)")
 	f.StringArrayVar(&volumes, "volume", nil,
 		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs]"+
-			"[,shared=VOLUME][,locality=preferred] (repeatable)")
+			"[,KEY=VALUE]... (repeatable)")
 	f.BoolVar(&cfg.Claims, "claims", false, "also serve the pod's PersistentVolumeClaims of Remora's StorageClasses (node mode)")
 	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, applied to every file in its volumes; "+
 		spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")
@@ -124,7 +124,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 	f.StringVar(&cfg.Keys, "keys", "",
 		"location of the volume keys: file:DIR, or unix:PATH of the node plugin's socket in node mode")
 	f.StringVar(&cfg.Identity, "identity", "",
-		"TLS certificate for connections to other nodes: file:DIR; without it, only single-replica volumes are served")
+		"TLS certificate for connections to other nodes: file:DIR; except in node mode, replicated volumes need it")
 	f.BoolVar(&cfg.Keeper, "keeper", false,
 		"run as a keeper: mount nothing, and serve only this node's replicas of other pods' volumes")
 	f.Func("rebuild-rate", "`RATE` per second, in whole Mi or Gi, at which a replica is rebuilt, unless its Volume sets spec.rebuildRate (default 200Mi)",

@@ -25,11 +25,13 @@ The snapshot is crash-consistent: a database recovers from it as it would after 
 Applications keep running. The snapshot stays on the node's disk until it is uploaded, and the upload
 continues after Ctrl-C or a crash. Up to four snapshots can wait for upload.
 
-Uploads are incremental: data that an earlier snapshot contains is not sent again. If the class sets
-snapshots.keep, older snapshots are deleted once this one is stored.
+Uploads are incremental: without --full, they reuse data of earlier snapshots. If the class sets
+snapshots.keep, older snapshots beyond that number are deleted once this one is stored, unless they
+are pinned, scheduled or automatic.
 
 With -l or --volume, the argument names a snapshot group: one snapshot of each selected volume, all
-from the same point in time. Only a group can have hooks, and Ctrl-C cancels a group.`,
+from the same point in time. Only a group can have hooks. Ctrl-C cancels a group, and --no-wait is
+not allowed for it.`,
 		Example: `  remora snapshot create data-db-0
   remora snapshot create data-db-0 --name before-upgrade --no-wait
   remora snapshot create monday -l app=db --before 'psql -c CHECKPOINT'`,

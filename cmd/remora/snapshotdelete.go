@@ -29,8 +29,8 @@ for upload, give its name instead of N. NAME alone deletes a snapshot group with
 
 All other snapshots remain complete. A snapshot that a volume still depends on cannot be deleted.
 Objects that only the deleted snapshot referenced are kept for one day, and are then removed by the
-next "remora snapshot create" or "remora bucket gc". If the bucket is over its quota, they are
-removed immediately.`,
+next "remora snapshot create" or "remora bucket gc". They are removed immediately if the bucket is
+over its quota, or if deleting a group leaves the volume without snapshots.`,
 		Example: "  remora snapshot delete data-db-0@1\n  remora snapshot delete monday",
 	}
 	cmd := snapshotcli.DeleteCommand(help, func(cmd *cobra.Command, snapshot string) error {

@@ -32,7 +32,7 @@ func Add(c *cobra.Command) *Flags {
 	set.StringArrayVar(&f.after, "after", nil,
 		"run `COMMAND` with sh for each pod after the snapshot, even if the snapshot failed (repeatable)")
 	set.StringVarP(&f.container, "container", "c", "",
-		"run hooks in the container with this `NAME` (default: each pod's first container)")
+		"run hooks in the container with this `NAME`, and skip pods that lack it (default: each pod's first container)")
 	set.DurationVar(&f.timeout, "hook-timeout", 30*time.Second, "timeout for each hook, from 1s to 1h")
 	return f
 }

@@ -14,6 +14,7 @@ func pathCommand(program string, t Target) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "path VOLUME INODE",
 		Short:   "Print the path of the file that a span names by its inode number",
+		Long:    "Print the path of the file that a span names by its inode number. The files inside a block-backed\nvolume cannot be found.",
 		Example: fmt.Sprintf("  %s trace path data-db-0 34", program),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {

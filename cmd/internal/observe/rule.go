@@ -23,7 +23,7 @@ func ruleCommand(program string, t Target) *cobra.Command {
 
 RULE is auto, every, off, slow:TIME or ratio:SHARE, and must be allowed by the volume's class. The
 change applies to the sidecar of every running pod that mounts the volume. It lasts until that
-sidecar restarts; then the pod's annotation applies again.`,
+sidecar restarts; then the original rule applies again.`,
 		Example: fmt.Sprintf("  %[1]s trace rule data-db-0\n  %[1]s trace rule data-db-0 slow:50ms", program),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {

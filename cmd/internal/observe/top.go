@@ -44,7 +44,7 @@ docs/operate/tracing.md explains the wait causes. Press Ctrl-C to stop.`,
 		},
 	}
 	w.flags(cmd, "print one interval and exit")
-	openCluster = clusterFlag(cmd, t, "show the cluster's problems, disks, teams, volumes, backups and operations instead")
+	openCluster = clusterFlag(cmd, t, "show the cluster's problems, disks, teams, volumes, backups and operations instead, at most every 10s")
 	cmd.Flags().DurationVar(&interval, "interval", time.Second, "`TIME` between refreshes")
 	return cmd
 }

@@ -84,7 +84,8 @@ func verifyCommand() *cobra.Command {
 	scrub := c.Flags().Bool("scrub", false, "also read all content, and repair corrupt blocks from other replicas")
 	limit := c.Flags().Duration("timeout", time.Hour, "how long to wait for the result")
 	cold := c.Flags().Bool("cold", false,
-		"instead, download the volume's cold data, and list the files whose content is missing from the bucket")
+		"instead, download the volume's cold data, and list the files whose content is missing from the bucket; "+
+			"needs a running pod, and a volume that is neither shared across nodes nor mounted remotely")
 	c.MarkFlagsMutuallyExclusive("cold", "scrub")
 	c.MarkFlagsMutuallyExclusive("cold", "timeout")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
@@ -97,7 +98,10 @@ func verifyCommand() *cobra.Command {
 
 func growCommand() *cobra.Command {
 	c := &cobra.Command{Use: "grow VOLUME SIZE", Args: cobra.ExactArgs(2),
-		Short:   "Grow a volume or claim while it is in use, within its class and the namespace's budget",
+		Short: "Grow a volume or claim while it is in use, within its class and the namespace's budget",
+		Long: `Grow a volume or claim while it is in use, within its class and the namespace's budget. A volume with
+engine local gets the size when its next pod starts. In privileged mode, raise the size annotation
+of the workload instead.`,
 		Example: "  kubectl remora grow -n shop data-db-0 20Gi"}
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return in.Grow(ctx, args[0], args[1])
@@ -111,7 +115,7 @@ func warmCommand() *cobra.Command {
 }
 
 func drainCheckCommand() *cobra.Command {
-	c := &cobra.Command{Use: "drain-check NODE", Short: "Check whether all volumes keep quorum if a node is drained",
+	c := &cobra.Command{Use: "drain-check NODE", Short: "Check whether replicated volumes keep quorum if a node is drained",
 		Example: "  kubectl remora drain-check n1"}
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		return replicas.DrainCheck(ctx, in, args[0])
@@ -120,6 +124,8 @@ func drainCheckCommand() *cobra.Command {
 
 func evacuateCommand() *cobra.Command {
 	c := &cobra.Command{Use: "evacuate NODE", Short: "Move all replicas off a node before removing it permanently",
+		Long: `Move all replicas off a node before removing it permanently. The replica on a pod's own node moves
+only with the pod, so drain the node too.`,
 		Example: "  kubectl remora evacuate n1 --wait 1h"}
 	cancel := c.Flags().Bool("cancel", false, "cancel the evacuation")
 	wait := c.Flags().Duration("wait", 0, "how long to wait for the node to have no replicas; fail if any remain")
@@ -166,7 +172,7 @@ The nodes recreate each volume's object and key, and the next claim with the old
 A missing namespace is created. Without a volume and without --all, the command only lists.`,
 		Example: "  kubectl remora adopt -A\n  kubectl remora adopt -A --all\n  kubectl remora adopt -n shop data-db-0"}
 	everywhere := c.Flags().BoolP("all-namespaces", "A", false, "look in all namespaces")
-	all := c.Flags().Bool("all", false, "recover every listed volume that was not deleted")
+	all := c.Flags().Bool("all", false, "recover every listed volume that was neither deleted nor abandoned")
 	abandon := c.Flags().Bool("abandon", false, "let an empty volume take the name instead; the data stays on the disks")
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		if *everywhere {

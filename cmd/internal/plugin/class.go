@@ -45,7 +45,8 @@ func applyCommand() *cobra.Command {
 The command adds missing replicas, gives the class to the volumes whose pods name it, and restarts
 the pods whose sidecars have older settings. It takes one step at a time, respects
 PodDisruptionBudgets, and stops if a volume or a pod does not become healthy. It removes no replica,
-and restarts only the pods of StatefulSets, Deployments and DaemonSets.`,
+and restarts only the pods of StatefulSets, Deployments, DaemonSets, ReplicaSets and
+ReplicationControllers.`,
 		Example: "  kubectl remora class apply replicated --dry-run"}
 	var cfg classes.ApplyConfig
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "only print the steps")

@@ -24,8 +24,8 @@ func snapshotRevertCommand() *cobra.Command {
 		Long: `Revert a volume, or all volumes of a snapshot, in place (docs/backup/restore-and-clone.md#revert-in-place). The claims stay bound.
 
 The revert begins when the pods that use the volumes have ended, and new pods wait until it is complete.
-Remora first stores the current data as a snapshot named before-revert-TIME. To undo the revert, revert
-to that snapshot.`,
+Remora first stores the current data as a snapshot named before-revert-TIME-SUFFIX. To undo the
+revert, revert to that snapshot.`,
 		Example: `  kubectl remora snapshot revert data-db-0@monday --restart -n shop
   kubectl remora snapshot revert monday --restart
   kubectl remora snapshot revert data-db-0 --at -10m --restart

@@ -17,8 +17,9 @@ import (
 func selftestCommand() *cobra.Command {
 	c := &cobra.Command{Use: "selftest", Args: cobra.NoArgs,
 		Short: "Measure the disks and links, and try a volume in a temporary namespace",
-		Long: `Measure the sync time of each node and the links between the nodes. Then write a volume, kill its
-sidecar, move its pod, and take and restore a snapshot if the class has a bucket (docs/start/production.md#test-your-cluster).
+		Long: `Measure the sync time of each node that the class can use, and the links between these nodes. Then
+write a volume, kill its sidecar, move its pod if the class has several replicas, and take and
+restore a snapshot if the class has a bucket (docs/start/production.md#test-your-cluster).
 
 The command works in a temporary namespace, and touches no other pod or volume. It deletes what it has
 created, also after Ctrl-C. It needs an administrator's permissions, and exits with 1 if a step fails.`,

@@ -90,8 +90,8 @@ administrator's permissions.`,
 }
 
 func snapshotCoverageCommand() *cobra.Command {
-	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes that have no snapshot, or an overdue one",
-		Long: `List the volumes that have no stored snapshot, or whose scheduled snapshot is overdue, with the reason
+	c := &cobra.Command{Use: "coverage", Args: cobra.NoArgs, Short: "List the volumes whose snapshot is missing, overdue or corrupt",
+		Long: `List the volumes whose newest snapshot is missing, overdue or known to be corrupt, with the reason
 (docs/backup/snapshots.md#schedules). It covers all namespaces, unless you name one. Volumes that have no data
 of their own, such as claims that were never mounted and standbys, are not counted.`,
 		Example: "  kubectl remora snapshot coverage\n  kubectl remora snapshot coverage -n shop --all -o json"}
@@ -145,7 +145,9 @@ func snapshotShowCommand() *cobra.Command {
 
 func snapshotDiffCommand() *cobra.Command {
 	c := snapshotcli.DiffCommand("kubectl remora")
-	c.Long += "\n\nA running pod must use the Volume or claim, and you need permission to port-forward to that pod."
+	c.Long += "\n\nA running pod must use the Volume or claim, and you need permission to port-forward to that pod.\n" +
+		"For a volume that is shared across nodes or mounted remotely, or a pod with hostNetwork, use\n" +
+		"\"remora snapshot diff\" instead."
 	inCluster(c, func(_ context.Context, in *admin.Cluster, args []string) error {
 		return snapshotcli.RunDiff(c, args, func(ctx context.Context, volume, older, newer string, report func(change.Change) error) error {
 			return snapshots.DiffSnapshots(ctx, in, volume, older, newer, report)

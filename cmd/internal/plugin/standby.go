@@ -138,5 +138,5 @@ It applies to all former sites. One that still exists can no longer read or clon
 
 func switchFlags(c *cobra.Command, r *standbys.Switchover) {
 	selectClaims(c, &r.Selection, true)
-	c.Flags().DurationVar(&r.Wait, "wait", time.Hour, "how long to wait for each claim")
+	c.Flags().DurationVar(&r.Wait, "wait", time.Hour, "how long to wait for each step of each claim")
 }

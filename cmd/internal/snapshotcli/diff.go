@@ -27,8 +27,8 @@ func DiffCommand(program string) *cobra.Command {
   +  added      M  modified or replaced
   -  removed    U  only mode, owner, extended attributes or modification time changed
 
-No file content is downloaded. A renamed file appears as one removal and one addition. With -o json,
-each line is a JSON object.`,
+No file content is downloaded. A renamed file appears as one removal and one addition. A block-backed
+volume appears as one disk image. With -o json, each line is a JSON object.`,
 		Example: "  " + program + " snapshot diff data-db-0@1 data-db-0@2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 2 {

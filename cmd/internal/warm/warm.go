@@ -26,7 +26,8 @@ func Command(program string) *cobra.Command {
 		Use:   "warm VOLUME [PATH]",
 		Short: "Download a volume's cold data before it is needed",
 		Long: `Download a volume's cold data from the bucket to the disk of its pod's node, so that later reads do
-not wait for the bucket (docs/backup/cold-data.md). A running pod must use the volume.
+not wait for the bucket (docs/backup/cold-data.md). A running pod must use the volume. A volume that
+is shared across nodes or mounted remotely cannot be warmed.
 
 PATH selects a file or a directory tree. It is relative to the volume's root, not to the pod's, and
 symbolic links are not followed. A block volume can only be warmed as a whole.
