@@ -59,7 +59,8 @@ func (v *VolumeRecorder) inFlight() (f InFlight) {
 		}
 		if began := io.progress.began.Load(); began != 0 {
 			f.Requests++
-			if age := time.Duration(v.r.now() - began&^0xff); age >= f.Oldest {
+			// A lock waits for as long as another application holds it, which is not a hang.
+			if age := time.Duration(v.r.now() - began&^0xff); age >= f.Oldest && Op(began) != OpSetlk {
 				f.Oldest, f.OldestOp, f.OldestPID = age, Op(began).String(), io.progress.caller.Load()
 				f.OldestWaitsFor = io.progress.fetch.Load().cause()
 			}

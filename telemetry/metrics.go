@@ -109,7 +109,7 @@ var (
 	requestsInFlight = describe("remora_fuse_requests_in_flight",
 		"FUSE requests that have been read but not yet completed.", "volume")
 	oldestRequest = describe("remora_fuse_oldest_request_seconds",
-		"Age of the oldest FUSE request in flight, or 0 if there is none.", "volume")
+		"Age of the oldest FUSE request in flight, except requests for locks, or 0 if there is none.", "volume")
 	replicateDuration = describe("remora_replicate_duration_seconds",
 		"Time from sending log records to a peer until the peer acknowledged syncing them.", "volume", "node")
 	peerSync = describe("remora_replicate_peer_sync_seconds",

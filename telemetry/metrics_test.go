@@ -125,6 +125,10 @@ func TestHungRequestIsReportedInFlight(t *testing.T) {
 	expect(1, 3)
 	second.End(0)
 	expect(0, 0)
+	lock := g.at(7000).Begin(telemetry.OpSetlk, 3, 1)
+	g.at(60_000)
+	expect(1, 0)
+	lock.End(0)
 }
 
 func TestExemplars(t *testing.T) {

@@ -61,6 +61,7 @@ func Metrics() prometheus.Collector { return newDuration() }
 // webhook wraps h in an HTTP handler that records a metric and a span. The span includes the
 // object's name but not its content.
 func (o *observer) webhook(name, path string, h handle) http.Handler {
+	o.duration.WithLabelValues(path, string(failed)) // increase() misses the first sample of a new series
 	return &admission.Webhook{
 		Handler: admission.HandlerFunc(func(ctx context.Context, req admission.Request) admission.Response {
 			ctx, span := o.spans.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(

@@ -43,7 +43,7 @@ func (v Volume) write(b *strings.Builder) {
 	for _, f := range v.Findings {
 		plain.Fprintf(b, "  ! %s\n", f.Text)
 	}
-	if f := v.InFlight; f.Requests > 0 {
+	if f := v.InFlight; f.OldestOp != "" {
 		plain.Fprintf(b, "  in flight: %d, the oldest for %s: %s", f.Requests, Short(f.Oldest), f.OldestOp)
 		if f.OldestPID != 0 {
 			plain.Fprintf(b, " of pid %d", f.OldestPID)

@@ -87,6 +87,30 @@ tests:
     - exp_labels: {severity: warning, volume: bad}
       exp_annotations: {summary: "Volume bad is missing a replica and may lose quorum at the next failure."}
 - interval: 1m
+  input_series: # two of five replicas are lost
+  - {series: 'remora_volume_copies{volume="bad"}', values: 3x6}
+  - {series: 'remora_volume_desired_copies{volume="bad"}', values: 5x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="a"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="b"}', values: 1x6}
+  - {series: 'remora_replica_in_sync{volume="bad",replica="c"}', values: 1x6}
+  alert_rule_test:
+  - alertname: RemoraCopyMissing
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, volume: bad}
+      exp_annotations: {summary: "Volume bad is missing a replica and may lose quorum at the next failure."}
+- interval: 1m
+  input_series:
+  - {series: 'remora_controller_volumes{state="unavailable"}', values: 0x6 1x6}
+  - {series: 'remora_controller_volumes{state="degraded"}', values: 1x13}
+  alert_rule_test:
+  - {alertname: RemoraVolumeUnavailable, eval_time: 6m}
+  - alertname: RemoraVolumeUnavailable
+    eval_time: 13m
+    exp_alerts:
+    - exp_labels: {severity: critical}
+      exp_annotations: {summary: "A volume has no quorum, or its only replica is down. Run kubectl remora doctor, which names it."}
+- interval: 1m
   input_series:
   - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="bad"}', values: 700x5}
   - {series: 'remora_transport_certificate_expiry_timestamp_seconds{pod="good"}', values: 3600x5}

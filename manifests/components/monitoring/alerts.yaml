@@ -31,6 +31,13 @@ spec:
       labels: {severity: critical}
       annotations:
         summary: Volume {{ $labels.volume }} has no leader, so writes are blocked. A majority of its replicas is unavailable.
+    - alert: RemoraVolumeUnavailable
+      # A volume whose replicas are all down has no series of its own.
+      expr: max(remora_controller_volumes{state="unavailable"}) > 0
+      for: 5m
+      labels: {severity: critical}
+      annotations:
+        summary: A volume has no quorum, or its only replica is down. Run kubectl remora doctor, which names it.
     - alert: RemoraVolumeSlow
       expr: |
         histogram_quantile(0.99, sum by (namespace, volume, le) (rate(remora_fuse_request_duration_seconds_bucket{op="fsync"}[5m])))
@@ -48,7 +55,7 @@ spec:
       # A replica group has 3 or 5 members, including any witness and any member that lost its disk.
       expr: |
         sum by (namespace, volume) (remora_replica_in_sync)
-        < 3 + 2 * (max by (namespace, volume) (remora_volume_copies) > bool 3)
+        < 3 + 2 * (max by (namespace, volume) ({__name__=~"remora_volume_(desired_)?copies"}) > bool 3)
         unless max by (namespace, volume) (remora_volume_desired_copies) == 1
       for: 5m
       labels: {severity: warning}
