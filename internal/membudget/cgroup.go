@@ -14,7 +14,7 @@ const noLimit = 1 << 50
 
 // Cgroup is the memory cgroup of this process, v1 or v2.
 type Cgroup struct {
-	// Limit is the lowest memory limit of the cgroup and its ancestors, or math.MaxInt64.
+	// Limit is the lowest memory limit of the cgroup and its ancestors below the kubelet's, or math.MaxInt64.
 	Limit int64
 
 	root fs.FS
@@ -36,7 +36,7 @@ func ReadCgroup(root fs.FS) Cgroup {
 		} else if part[1] != "" {
 			continue
 		}
-		for group := path.Clean("/" + part[2]); ; group = path.Dir(group) {
+		for group := path.Clean("/" + part[2]); !hasAllPods(group); group = path.Dir(group) {
 			// Parsing fails if the limit is "max" or the file is missing.
 			text, _ := fs.ReadFile(root, path.Join(mount, group, file))
 			if n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil && n < min(c.Limit, noLimit) {
@@ -48,6 +48,12 @@ func ReadCgroup(root fs.FS) Cgroup {
 		}
 	}
 	return c
+}
+
+// hasAllPods reports whether a cgroup is the kubelet's, whose limit is the memory of the node. A
+// privileged container can see it.
+func hasAllPods(group string) bool {
+	return strings.HasSuffix(strings.TrimSuffix(group, ".slice"), "kubepods")
 }
 
 // Limited reports whether the cgroup has a memory limit.

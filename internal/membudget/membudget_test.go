@@ -40,6 +40,10 @@ func TestCgroupLimit(t *testing.T) {
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, math.MaxInt64},
 		"v2 ancestor": {map[string]string{"proc/self/cgroup": "0::/pod/sidecar\n",
 			"sys/fs/cgroup/pod/sidecar/memory.max": "max\n", "sys/fs/cgroup/pod/memory.max": "300\n"}, 300},
+		"v2 node": {map[string]string{"proc/self/cgroup": "0::/kubepods.slice/kubepods-pod1.slice/sidecar\n",
+			"sys/fs/cgroup/kubepods.slice/memory.max": "900\n"}, math.MaxInt64},
+		"v2 pod": {map[string]string{"proc/self/cgroup": "0::/kubepods/pod1/sidecar\n",
+			"sys/fs/cgroup/kubepods/memory.max": "900\n", "sys/fs/cgroup/kubepods/pod1/memory.max": "300\n"}, 300},
 		"v1 container": {map[string]string{"proc/self/cgroup": "3:cpu:/x\n2:memory:/outside\n",
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": "200\n"}, 200},
 	} {
