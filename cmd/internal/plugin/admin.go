@@ -17,8 +17,9 @@ import (
 
 // adminCommands returns the `kubectl remora` commands that manage volumes, replicas and snapshots.
 func adminCommands() []*cobra.Command {
-	return []*cobra.Command{statusCommand(), verifyCommand(), drainCheckCommand(), evacuateCommand(),
-		rebalanceCommand(), moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
+	return []*cobra.Command{statusCommand(), verifyCommand(),
+		clusterScoped(drainCheckCommand()), clusterScoped(evacuateCommand()), clusterScoped(rebalanceCommand()),
+		moveCommand(), claimCommand(), undeleteCommand(), adoptCommand(), acceptLossCommand(), snapshotCommand(), restoreCommand(),
 		standbyCommand(), warmCommand(), migrateCommand(), growCommand(), classCommand(), capacityCommand()}
 }
 
@@ -30,6 +31,17 @@ func kubectlFlags(c *cobra.Command) clientcmd.ClientConfig {
 	c.Flags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "",
 		"namespace of the volumes (default that of the context)")
 	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(files, overrides)
+}
+
+// clusterScoped hides --namespace, which has no effect on nodes and classes, as in kubectl.
+func clusterScoped(c *cobra.Command) *cobra.Command {
+	c.Flag("namespace").Hidden = true
+	return c
+}
+
+// defaultsToAllNamespaces corrects the help of a command that ignores the namespace of the context.
+func defaultsToAllNamespaces(c *cobra.Command) {
+	c.Flag("namespace").Usage = "namespace of the volumes (default all)"
 }
 
 // inCluster makes c connect to the cluster and then call run. If c.Args is nil, c requires exactly

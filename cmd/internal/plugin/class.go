@@ -27,9 +27,13 @@ users control, so allow this only for users whom you trust (docs/operate/securit
 that ends in * matches a prefix.`,
 		Example: "  kubectl remora class allow-block replicated shop 'ci-*'\n  kubectl remora class allow-block --existing"}
 	existing := c.Flags().Bool("existing", false, "allow every namespace that has such a volume, in that volume's class")
+	defer defaultsToAllNamespaces(c)
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		switch {
 		case *existing && len(args) == 0:
+			if !c.Flags().Changed("namespace") {
+				in.Namespace = ""
+			}
 			return classes.AllowExistingBlock(ctx, in)
 		case *existing || len(args) < 2:
 			return errors.New("expected a class and its namespaces, or only --existing; usage: " + c.UseLine())
@@ -51,6 +55,7 @@ ReplicationControllers.`,
 	var cfg classes.ApplyConfig
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "only print the steps")
 	c.Flags().DurationVar(&cfg.Timeout, "timeout", 30*time.Minute, "how long to wait for each step")
+	defer defaultsToAllNamespaces(c)
 	return inCluster(c, func(ctx context.Context, in *admin.Cluster, args []string) error {
 		if cfg.Class = args[0]; !c.Flags().Changed("namespace") {
 			in.Namespace = ""

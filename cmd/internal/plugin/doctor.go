@@ -46,6 +46,7 @@ findings of that namespace and of the installation. The logs of Remora's own pod
 		}
 		return cmp.Or(writeBundle(ctx, in, *bundle, all, c.ErrOrStderr()), verdict)
 	})
+	c.Flag("namespace").Usage = "namespace of a tenant's findings (default that of the context), and of a bundle (default all)"
 	return progress.Wrap(c, "checking")
 }
 

@@ -112,7 +112,7 @@ of their own, such as claims that were never mounted and standbys, are not count
 		}
 		return err
 	})
-	c.Flag("namespace").Usage = "namespace of the volumes (default all)"
+	defaultsToAllNamespaces(c)
 	return c
 }
 
@@ -131,8 +131,7 @@ stop the move.`,
 	inCluster(c, func(ctx context.Context, in *admin.Cluster, classes []string) error {
 		return in.AwaitBucketMove(ctx, classes, *wait)
 	})
-	c.Flag("namespace").Hidden = true // classes have none
-	return progress.Wrap(c, "moving")
+	return progress.Wrap(clusterScoped(c), "moving")
 }
 
 func snapshotShowCommand() *cobra.Command {

@@ -58,9 +58,10 @@ func addBlockNamespaces(ctx context.Context, c *admin.Cluster, name string, name
 }
 
 // AllowExistingBlock calls AllowBlock for the classes and namespaces that have block volumes.
+// It is limited to c.Namespace, unless that is empty.
 func AllowExistingBlock(ctx context.Context, c *admin.Cluster) error {
 	var all v1alpha1.VolumeObjectList
-	if err := c.Objects.List(ctx, &all); err != nil {
+	if err := c.Objects.List(ctx, &all, client.InNamespace(c.Namespace)); err != nil {
 		return err
 	}
 	users := map[string][]string{}
@@ -70,7 +71,7 @@ func AllowExistingBlock(ctx context.Context, c *admin.Cluster) error {
 		}
 	}
 	if len(users) == 0 {
-		c.PrintLine("no namespace has a block-backed volume or a raw device; nothing was changed")
+		c.PrintLine("found no block-backed volume or raw device; nothing was changed")
 	}
 	var errs []error
 	for _, class := range slices.Sorted(maps.Keys(users)) {

@@ -46,3 +46,22 @@ func TestAllowBlockKeepsAConcurrentChange(t *testing.T) {
 		require.Equal(t, []string{"lab", "shop"}, allowed, name)
 	}
 }
+
+func TestAllowExistingBlockKeepsToItsNamespace(t *testing.T) {
+	for namespace, want := range map[string][]string{"lab": {"lab"}, "": {"lab", "shop"}} {
+		_, objects := admintest.Cluster(t, nil)
+		for _, user := range []string{"lab", "shop"} {
+			require.NoError(t, objects.Create(t.Context(), &v1alpha1.VolumeObject{Namespace: user, Name: "disk",
+				Spec: v1alpha1.VolumeObjectSpec{Class: "archive", FS: "ext4"}}))
+		}
+		require.NoError(t, AllowExistingBlock(t.Context(), &admin.Cluster{Objects: objects, Namespace: namespace, Out: io.Discard}))
+
+		class := &unstructured.Unstructured{}
+		class.SetAPIVersion(v1alpha1.APIVersion)
+		class.SetKind(v1alpha1.KindVolumeClass)
+		require.NoError(t, objects.Get(t.Context(), client.ObjectKey{Name: "archive"}, class))
+		allowed, _, err := unstructured.NestedStringSlice(class.Object, "spec", "blockNamespaces")
+		require.NoError(t, err)
+		require.Equal(t, want, allowed)
+	}
+}

@@ -114,9 +114,12 @@ func whyNotMoved(ctx context.Context, c *admin.Cluster, o *v1alpha1.VolumeObject
 func policyOf(s *rules.State) placement.Policy {
 	policy := rules.Defaults().Rebalance
 	if i := slices.IndexFunc(s.OwnPods, diagnosis.ReadyController); i >= 0 {
-		for _, arg := range s.OwnPods[i].Spec.Containers[0].Args {
+		args := s.OwnPods[i].Spec.Containers[0].Args
+		for n, arg := range args {
 			if value, is := strings.CutPrefix(arg, "--rebalance="); is {
 				policy = placement.Policy(value)
+			} else if n > 0 && args[n-1] == "--rebalance" {
+				policy = placement.Policy(arg)
 			}
 		}
 	}
