@@ -55,7 +55,7 @@ spec:
       # A replica group has 3 or 5 members, including any witness and any member that lost its disk.
       expr: |
         sum by (namespace, volume) (remora_replica_in_sync)
-        < 3 + 2 * (max by (namespace, volume) ({__name__=~"remora_volume_(desired_)?copies"}) > bool 3)
+        < 3 + 2 * (max by (namespace, volume) (remora_volume_desired_copies or remora_volume_copies) > bool 3)
         unless max by (namespace, volume) (remora_volume_desired_copies) == 1
       for: 5m
       labels: {severity: warning}
