@@ -71,6 +71,7 @@
     ClientLost: A pod of a [shared volume](../use/shared-volumes.md#failures) is on a lost node, and loses its locks.
     CloneFailed: A keeper cannot copy the replica of a [clone's](../backup/restore-and-clone.md#restore-or-clone) source, and retries. The message gives the cause.
     ColdBucketChanged, EvictionBlocked: See [cold data](../operate/troubleshooting.md#cold-data-is-unreadable).
+    EvictionKept: The higher or removed `evictAbove` of the class does not fit the [overcommit ratio](../operate/disks.md#overcommit) of a replica's disk. Free the disk, or raise the ratio.
     ColdDataMoved: The volume's class has [moved to another bucket](../backup/bucket-move.md).
     ColdDataRecalled, EvictionDisabled, EvictionEnabled: The volume follows a change of its class's [eviction limits](../backup/cold-data.md). A restored volume gets `ColdDataRecalled` once it no longer needs its source.
     CopyExchanged, Evacuating, Resized: Replicas are being moved, added or removed.

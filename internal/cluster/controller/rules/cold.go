@@ -2,11 +2,14 @@ package rules
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -15,6 +18,7 @@ const (
 	ReasonEvictionEnabled  = "EvictionEnabled"
 	ReasonEvictionDisabled = "EvictionDisabled"
 	ReasonEvictionBlocked  = "EvictionBlocked"
+	ReasonEvictionKept     = "EvictionKept"
 	ReasonBucketChanged    = "ColdBucketChanged"
 	ReasonColdDataMoved    = "ColdDataMoved"
 	ReasonRecalled         = "ColdDataRecalled"
@@ -25,7 +29,7 @@ const (
 //
 //  1. The volume is bound to the class's bucket. Lazy restores wait for this step.
 //  2. The limits are set, once every member can read evicted data.
-//  3. When the class drops its limits, the replicas download their cold data.
+//  3. When the class drops its limits, the replicas download their cold data, if their disks have the space.
 //  4. The binding is cleared when no replica depends on the bucket.
 //
 // It reports whether it changed the binding.
@@ -60,14 +64,45 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 		return true, normal(ReasonRecalled, "all data is on the disks again, and the volume no longer depends on the bucket")
 	case was == limits || v.Phase != v1alpha1.VolumeReady:
 		return changed, Event{}
-	case !limits.Enabled():
-		v.EvictAbove, v.EvictAfter = 0, 0
-		return changed, normal(ReasonEvictionDisabled, "the replicas are downloading their cold data from the bucket")
 	case !was.Enabled() && p.summary.formatOfAll(o) < v1alpha1.FormatCold:
 		return changed, p.whyNoEviction(o)
 	}
-	v.EvictAbove, v.EvictAfter = limits.Above, limits.After
+	if node, path := p.reserveLocalContent(o, limits.Above); node != "" {
+		return changed, warning(ReasonEvictionKept, "the volume keeps its eviction limits, because those of VolumeClass %s "+
+			"would exceed the overcommit ratio of the disk %s on node %s; fix: free that disk, or raise the Helm value "+
+			"overcommit", name, path, node)
+	}
+	if v.EvictAbove, v.EvictAfter = limits.Above, limits.After; !limits.Enabled() {
+		return changed, normal(ReasonEvictionDisabled, "the replicas are downloading their cold data from the bucket")
+	}
 	return changed, normal(ReasonEvictionEnabled, "cold data is evicted to the bucket of class %s (%s)", name, limits)
+}
+
+// raise is the space that higher eviction limits have claimed on a node, and that its report may not
+// include yet. A class changes the limits of all of its volumes at once.
+type raise struct {
+	bytes int64
+	last  time.Time
+}
+
+// reserveLocalContent claims the space that a volume needs with another evictAbove. If a disk cannot
+// promise that space, it claims nothing and returns the disk.
+func (p *pass) reserveLocalContent(o *v1alpha1.VolumeObject, evictAbove int64) (node, path string) {
+	more := volume.OnDisk(o.Spec.Size, evictAbove) - onDisk(o, o.Spec.Size)
+	if more <= 0 {
+		return "", ""
+	}
+	maps.DeleteFunc(p.raised, func(_ string, r raise) bool { return p.Now.Sub(r.last) > 2*health.Expiry })
+	total := func(node string) int64 { return health.AddSizes(p.raised[node].bytes, more) }
+	if node, path = p.exceededDisk(o, total); node != "" {
+		return node, path
+	}
+	for _, m := range o.Status.Members {
+		if !m.Lost && !m.Witness {
+			p.raised[m.Node] = raise{total(m.Node), p.Now}
+		}
+	}
+	return "", ""
 }
 
 // beginsLazyRestore reports whether a sidecar has begun to restore a volume, and waits for its binding.

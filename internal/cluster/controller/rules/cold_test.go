@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/remora-storage/remora/api/v1alpha1"
 	"github.com/remora-storage/remora/sidecar/status"
 	"github.com/remora-storage/remora/volume"
+	"github.com/remora-storage/remora/volume/health"
 )
 
 const coldURL = "https://s3.example/volumes"
@@ -83,6 +86,28 @@ func TestBindingEndsAfterTheRecall(t *testing.T) {
 	w.serve(v1alpha1.FormatCold, true, "n3")
 	require.Equal(t, []string{ReasonRecalled}, w.run(time.Minute))
 	require.Zero(t, st.Cold)
+}
+
+func TestEvictionEndsOnlyIfTheDisksHaveTheSpace(t *testing.T) {
+	w := newColdWorld(t)
+	o := w.Volumes[0]
+	more := o.Spec.Size - onDisk(o, o.Spec.Size)
+	w.listed = map[string][]health.Disk{"n2": {{Path: "/", Free: 1 << 40, Capacity: more - 1}}}
+	for _, evictAbove := range []string{"", "1Ti"} {
+		w.setClass(coldURL, evictAbove, "")
+		w.run(time.Hour)
+		require.EqualValues(t, 16<<20, o.Status.EvictAbove)
+	}
+	require.True(t, slices.ContainsFunc(slices.Collect(maps.Keys(w.reported)),
+		func(e Event) bool { return e.Reason == ReasonEvictionKept }))
+
+	w.listed["n2"][0].Capacity = 2*more - 1
+	w.setClass(coldURL, "", "")
+	sibling := o.DeepCopy()
+	require.Equal(t, []string{ReasonEvictionDisabled}, w.run(time.Second))
+	require.Zero(t, o.Status.EvictAbove)
+	node, _ := w.decider.newPass(&w.State).reserveLocalContent(sibling, 0)
+	require.Equal(t, "n2", node, "the report does not include the first volume yet")
 }
 
 func TestPinsAreDroppedOnlyForGarbageThatIsDue(t *testing.T) {

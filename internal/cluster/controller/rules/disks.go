@@ -126,6 +126,16 @@ func lacksSpaceOn(d health.Disk, content, reservation int64) string {
 // CheckGrowth returns an error if a disk's overcommit ratio does not allow a volume to grow to size.
 func (s *State) CheckGrowth(o *v1alpha1.VolumeObject, size int64) error {
 	more := onDisk(o, size) - onDisk(o, o.Spec.Size)
+	if node, path := s.exceededDisk(o, func(string) int64 { return more }); node != "" {
+		return fmt.Errorf("size %s exceeds the overcommit ratio of the disk %s on node %s; fix: request less, or "+
+			"ask an administrator to free that disk or to raise the Helm value overcommit", v1alpha1.FormatSize(size), path, node)
+	}
+	return nil
+}
+
+// exceededDisk returns a disk of a volume's replicas that cannot promise the additional bytes for its
+// node, or "" if all can.
+func (s *State) exceededDisk(o *v1alpha1.VolumeObject, more func(node string) int64) (node, path string) {
 	for _, m := range o.Status.Members {
 		r := s.Nodes[m.Node].Report
 		if r == nil || m.Lost || m.Witness {
@@ -135,10 +145,9 @@ func (s *State) CheckGrowth(o *v1alpha1.VolumeObject, size int64) error {
 		if r.Unlisted != nil && health.DiskID(m.Disk) == "" {
 			disk = *r.Unlisted
 		}
-		if disk.Uncommitted() < more {
-			return fmt.Errorf("size %s exceeds the overcommit ratio of the disk %s on node %s; fix: request less, or "+
-				"ask an administrator to free that disk or to raise the Helm value overcommit", v1alpha1.FormatSize(size), disk.Path, m.Node)
+		if disk.Uncommitted() < more(m.Node) {
+			return m.Node, disk.Path
 		}
 	}
-	return nil
+	return "", ""
 }

@@ -133,6 +133,7 @@ type Decider struct {
 	planned time.Time            // when a move was last looked for
 	aborted map[string]time.Time // when a move to each node was aborted
 	rescues map[placeOf]rescue
+	raised  map[string]raise // by node
 
 	evidence  map[types.UID]evidence // by pod
 	lastPass  time.Time
@@ -153,6 +154,7 @@ type fact struct {
 // New returns a Decider with no history.
 func New(cfg Config) *Decider {
 	return &Decider{Config: cfg, deleted: map[string]time.Time{}, aborted: map[string]time.Time{},
+		raised:    map[string]raise{},
 		histories: map[types.UID]*history{}, rescues: map[placeOf]rescue{}, missed: map[string]time.Time{},
 		evidence: map[types.UID]evidence{}}
 }
