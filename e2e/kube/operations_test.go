@@ -113,7 +113,9 @@ func (s *space) awaitRestartedWriters(pod string) {
 }
 
 func (s *space) startSubPathWriters() *corev1.Pod {
-	s.apply(barePod("p", filesAndBlock, "", subPathWriters()...))
+	// A privileged sidecar leaves its mounts behind if the grace period ends before it has removed them.
+	s.apply(strings.Replace(barePod("p", filesAndBlock, "", subPathWriters()...),
+		"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 30", 1))
 	p := s.ready("p")
 	for _, c := range p.Spec.Containers {
 		s.until("records of "+c.Name, func() bool { n, _ := progress(s.logs("p", c.Name)); return n > 0 })
