@@ -57,7 +57,7 @@ func (c *checker) replicas() {
 	}
 }
 
-// buckets rejects classes that rely on a bucket without a request, if the pod cannot have one.
+// buckets rejects classes with log shipping or eviction in privileged mode, which has no bucket.
 func (c *checker) buckets() {
 	for _, v := range c.spec.Volumes {
 		if c.mode == Privileged && (v.Ship > 0 || v.Eviction() != spec.Eviction{}) {
