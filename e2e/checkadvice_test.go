@@ -86,8 +86,17 @@ func TestCheckAdvice(t *testing.T) {
 		i, sum := stoppedWithFile(t, statefulSet(1, "1Gi"))
 		i.flipBit("node-0/default/disk-0/superblock", 40)
 		i.flipBit("node-0"+replica+"superblock", 40)
+		require.Len(t, i.findings("Start the volume"), 2)
+		i.startAgain()
+		require.Equal(t, sum, i.inVolume(readFile))
+		i.stop()
+		i.requireIntact()
+	})
+
+	run("header-copy", func(t *testing.T) {
+		i, sum := stoppedWithFile(t, statefulSet(1, "1Gi"))
 		i.flipBit("node-0/default/disk-0/journal/*.seg", -100)
-		require.Len(t, i.findings("Start the volume"), 3)
+		require.Len(t, i.findings("No action is needed"), 1)
 		i.startAgain()
 		require.Equal(t, sum, i.inVolume(readFile))
 		i.stop()
