@@ -36,7 +36,8 @@ type acquirer struct {
 
 // acquire assigns the Volumes of one slot to the pod. In order of preference, the slot is one that
 // the pod already owns, an existing slot whose pod is gone, or a new slot. acquire never creates a
-// Volume while a free Volume that the pod could use is bound to another node.
+// Volume while a free Volume that the pod could use is bound to another node. It examines
+// the slots after a missing one too, because users can delete the Volumes of any slot.
 func (ad *admitter) acquire(ctx context.Context, id acquirer, slots []string, want []spec.Volume) (*admission, error) {
 	var err error
 	for range acquireTries {
@@ -84,10 +85,6 @@ func (ad *admitter) tryAcquire(ctx context.Context, id acquirer, slots []string,
 			missing = s
 		case !s.missing && (here == nil || s.near && !here.near):
 			here = s
-		}
-		if missing != nil {
-			// Slots are created in order, so no later slot has Volumes.
-			break
 		}
 	}
 	switch {

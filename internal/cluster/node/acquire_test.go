@@ -70,6 +70,29 @@ func TestSlots(t *testing.T) {
 	require.False(t, r.api.get(volumePath("default", "data-web-2"), &v1alpha1.VolumeObject{}))
 }
 
+// TestSlotAfterADeletedOne checks that a pod gets a free slot with data instead of recreating an
+// earlier slot whose Volume was deleted.
+func TestSlotAfterADeletedOne(t *testing.T) {
+	r := newRig(t, nil)
+	r.api.deployment("web", 2)
+	rs := own("apps/v1", "ReplicaSet", "web-5d8f")
+	for _, name := range []string{"web-5d8f-aaaaa", "web-5d8f-bbbbb"} {
+		require.NoError(t, r.publishMount(r.api.pod("default", name, "n1", []string{"data"}, rs), "data"))
+	}
+	r.api.remove(podPath("default", "web-5d8f-aaaaa"))
+	r.api.remove(podPath("default", "web-5d8f-bbbbb"))
+	r.api.remove(volumePath("default", "data-web-0"))
+
+	next := r.api.pod("default", "web-5d8f-ccccc", "n1", []string{"data"}, rs)
+	require.NoError(t, r.publishMount(next, "data"))
+	require.Equal(t, next.Name, r.api.volume("default", "data-web-1").Status.OwnerPod)
+	require.False(t, r.api.get(volumePath("default", "data-web-0"), &v1alpha1.VolumeObject{}))
+
+	last := r.api.pod("default", "web-5d8f-ddddd", "n1", []string{"data"}, rs)
+	require.NoError(t, r.publishMount(last, "data"))
+	require.Equal(t, last.Name, r.api.volume("default", "data-web-0").Status.OwnerPod)
+}
+
 // TestPublishWaitsForTerminatingPod checks that publish waits for the volume's previous pod to be
 // deleted, because the kubelet would retry a failed call much later.
 func TestPublishWaitsForTerminatingPod(t *testing.T) {
