@@ -7,6 +7,9 @@ var (
 		"Time since the shipped log was last complete, or since this process began to ship it if that is later. "+
 			"Writes of this period can be lost if all nodes fail.",
 		[]string{"volume"}, nil)
+	shippedDesc = prometheus.NewDesc("remora_bucket_log_shipped_timestamp_seconds",
+		"Unix time at which the shipped log was last complete, or 0 if this process has not completed it yet.",
+		[]string{"volume"}, nil)
 	queuedDesc = prometheus.NewDesc("remora_bucket_log_queued_bytes",
 		"Bytes of log records and segments queued in memory for upload. At 64 MiB, records are dropped.",
 		[]string{"volume"}, nil)
@@ -21,6 +24,7 @@ type Collector func() map[string]*Shipper
 // Describe implements prometheus.Collector.
 func (Collector) Describe(to chan<- *prometheus.Desc) {
 	to <- lagDesc
+	to <- shippedDesc
 	to <- queuedDesc
 	to <- gapsDesc
 }
@@ -30,6 +34,7 @@ func (c Collector) Collect(to chan<- prometheus.Metric) {
 	for volume, s := range c() {
 		st := s.Status()
 		to <- prometheus.MustNewConstMetric(lagDesc, prometheus.GaugeValue, st.Lag.Seconds(), volume)
+		to <- prometheus.MustNewConstMetric(shippedDesc, prometheus.GaugeValue, float64(max(st.CaughtUp.Unix(), 0)), volume)
 		to <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(st.Queued), volume)
 		to <- prometheus.MustNewConstMetric(gapsDesc, prometheus.CounterValue, float64(st.Gaps), volume)
 	}

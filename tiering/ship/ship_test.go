@@ -61,25 +61,53 @@ func TestGap(t *testing.T) {
 		require.LessOrEqual(t, v.shipper.Status().Queued, v.cfg.QueueBytes)
 	}
 	lost := v.write(2)
-	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(ship.Collector(func() map[string]*ship.Shipper {
-		return map[string]*ship.Shipper{"data": v.shipper}
-	}))
 	atLeast := time.Since(queued.time)
-	metrics, err := registry.Gather() // in the order gaps, lag, queued
-	require.NoError(t, err)
-	require.EqualValues(t, 1, metrics[0].Metric[0].Counter.GetValue())
-	require.Greater(t, metrics[1].Metric[0].Gauge.GetValue(), atLeast.Seconds())
-	require.Positive(t, metrics[2].Metric[0].Gauge.GetValue())
+	require.EqualValues(t, 1, v.metric("gaps_total"))
+	require.Greater(t, v.metric("lag_seconds"), atLeast.Seconds())
+	require.Positive(t, v.metric("queued_bytes"))
 	v.end.putsLeft.Store(endless)
 	v.requirePoint(v.shipped(1)[0])
 	v.requirePoint(queued)
 	require.EqualValues(t, 1, v.shipper.Status().Gaps)
 	w := v.windows()
 	require.WithinDuration(t, w[1].From, v.shipper.Status().Since, 0)
-	_, err = v.at(lost.time)
+	_, err := v.at(lost.time)
 	require.ErrorContains(t, err, "gap; the nearest available times are "+restore.FormatTime(w[0].Until)+" and "+
 		restore.FormatTime(w[1].From))
+}
+
+// metric returns the value of remora_bucket_log_NAME.
+func (v *volume) metric(name string) float64 {
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(ship.Collector(func() map[string]*ship.Shipper {
+		return map[string]*ship.Shipper{"data": v.shipper}
+	}))
+	families, err := registry.Gather()
+	require.NoError(v.t, err)
+	values := map[string]float64{}
+	for _, f := range families {
+		values[f.GetName()] = f.Metric[0].GetGauge().GetValue() + f.Metric[0].GetCounter().GetValue()
+	}
+	require.Contains(v.t, values, "remora_bucket_log_"+name)
+	return values["remora_bucket_log_"+name]
+}
+
+// TestRestartDuringAnOutage checks that a restart does not count as progress, which would keep the
+// alert for an unshipped log from firing.
+func TestRestartDuringAnOutage(t *testing.T) {
+	const shipped = "shipped_timestamp_seconds"
+	v := newVolume(t, 1, ship.Config{})
+	v.catchUp()
+	v.restart()
+	v.end.putsLeft.Store(0)
+	v.write(2)
+	require.Error(t, v.shipper.Flush(t.Context()))
+	require.Zero(t, v.metric(shipped))
+
+	v.end.putsLeft.Store(endless)
+	before := time.Now().Unix()
+	v.catchUp()
+	require.GreaterOrEqual(t, v.metric(shipped), float64(before))
 }
 
 // TestKeep checks that segments are retained with their base snapshot for the configured time, or

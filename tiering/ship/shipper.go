@@ -47,6 +47,7 @@ type Config struct {
 type Shipper struct {
 	cfg     Config
 	owner   pack.Owner
+	created time.Time
 	encoder encoder
 	sender  sender
 	grown   chan struct{} // signaled when enough records are queued for compression
@@ -61,7 +62,7 @@ type Shipper struct {
 	based    bool      // the chain has a base
 	since    time.Time // see Status.Since
 	until    time.Time // see Status.Until
-	caughtUp time.Time // when the bucket last had all records
+	caughtUp time.Time // see Status.CaughtUp
 	gaps     int64
 	oldest   pack.Number // lowest number of a snapshot that may be the base; see RenewBase
 	problems [2]error    // errors of the last segment upload and the last snapshot
@@ -74,7 +75,7 @@ func New(cfg Config) (*Shipper, error) {
 	cfg.Names, cfg.BaseSegments = cmp.Or(cfg.Names, 32), cmp.Or(cfg.BaseSegments, 720)
 	at := cfg.Store.Position().Acceptance
 	owner, err := upload.OwnerOf(cfg.Store, at.Incarnation)
-	return &Shipper{cfg: cfg, owner: owner, at: at, caughtUp: cfg.Now(),
+	return &Shipper{cfg: cfg, owner: owner, at: at, created: cfg.Now(),
 		grown: make(chan struct{}, 1), renewed: make(chan struct{}, 1),
 		encoder: encoder{last: at.Last, until: cfg.Now().UTC()}}, err
 }
@@ -146,21 +147,22 @@ func signal(c chan struct{}) {
 
 // Status describes the progress of log shipping.
 type Status struct {
-	Since  time.Time     // start of the gap-free interval that ends at Until
-	Until  time.Time     // latest restorable time; zero if this owner has none yet
-	Lag    time.Duration // time since the bucket last had all records
-	Queued int64         // bytes waiting for upload
-	Gap    string        // why the current time will not be restorable; empty if it will be
-	Gaps   int64         // number of gaps so far, excluding the one at startup
-	Err    error         // error of the operation that is being retried
+	Since    time.Time     // start of the gap-free interval that ends at Until
+	Until    time.Time     // latest restorable time; zero if this owner has none yet
+	CaughtUp time.Time     // when the bucket last had all records; zero if it has not since New
+	Lag      time.Duration // time since CaughtUp, or else since New
+	Queued   int64         // bytes waiting for upload
+	Gap      string        // why the current time will not be restorable; empty if it will be
+	Gaps     int64         // number of gaps so far, excluding the one at startup
+	Err      error         // error of the operation that is being retried
 }
 
 // Status returns the shipper's current status.
 func (s *Shipper) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := Status{Since: s.since, Until: s.until, Lag: max(s.cfg.Now().Sub(s.caughtUp), 0), Queued: s.queued, Gaps: s.gaps,
-		Err: cmp.Or(s.problems[:]...)}
+	st := Status{Since: s.since, Until: s.until, CaughtUp: s.caughtUp, Queued: s.queued, Gaps: s.gaps,
+		Lag: max(s.cfg.Now().Sub(cmp.Or(s.caughtUp, s.created)), 0), Err: cmp.Or(s.problems[:]...)}
 	if s.dropping {
 		st.Gap = "records were dropped before they could be uploaded"
 	} else if !s.based {

@@ -214,14 +214,19 @@ tests:
       exp_annotations: {summary: "Volume bad is close to the packs limit of snapshots, above which snapshots and eviction stop. For the fix, see the log of its sidecar."}
 - interval: 1m
   input_series:
-  - {series: 'remora_bucket_log_lag_seconds{volume="bad"}', values: 0+60x30}
-  - {series: 'remora_bucket_log_lag_seconds{volume="good"}', values: 0+60x14 5x15}
+  - {series: 'remora_bucket_log_shipped_timestamp_seconds{volume="bad"}', values: 1x30}
+  - {series: 'remora_bucket_log_shipped_timestamp_seconds{volume="good"}', values: 1x14 900+60x15}
+  - {series: 'remora_bucket_log_shipped_timestamp_seconds{volume="deleted"}', values: 0+60x5 stale}
+  - {series: 'remora_bucket_log_shipped_timestamp_seconds{volume="restarts",pod="a"}', values: 0+60x3 stale _x4 0x5 stale}
+  - {series: 'remora_bucket_log_shipped_timestamp_seconds{volume="restarts",pod="b"}', values: _x20 0x10}
   alert_rule_test:
   - alertname: RemoraLogNotShipped
     eval_time: 25m
     exp_alerts:
     - exp_labels: {severity: warning, volume: bad}
       exp_annotations: {summary: "The log of volume bad is not being uploaded to the bucket. Recent writes would be lost if all of the volume's nodes failed."}
+    - exp_labels: {severity: warning, volume: restarts}
+      exp_annotations: {summary: "The log of volume restarts is not being uploaded to the bucket. Recent writes would be lost if all of the volume's nodes failed."}
 - interval: 1m
   input_series:
   - {series: 'remora_volume_filesystem_used_bytes{volume="good"}', values: 79x3}

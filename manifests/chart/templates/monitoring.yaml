@@ -254,7 +254,8 @@ spec:
       annotations:
         summary: Volume {{"{{"}} $labels.volume }} is close to the {{"{{"}} $labels.limit }} limit of snapshots, above which snapshots and eviction stop. For the fix, see the log of its sidecar.
     - alert: RemoraLogNotShipped
-      expr: remora_bucket_log_lag_seconds > 600
+      # The range spans the kubelet's longest restart delay, so that restarts do not reset the alert.
+      expr: time() - max by (namespace, volume) (max_over_time(remora_bucket_log_shipped_timestamp_seconds[8m])) > 600
       for: 10m
       labels: {severity: warning}
       annotations:
