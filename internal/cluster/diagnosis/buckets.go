@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/cluster/controller/rules"
 	"github.com/remora-storage/remora/internal/finding"
 )
 
@@ -51,11 +52,15 @@ func (e *examination) bucketScrubs() {
 	}
 }
 
-// coldData reports the volumes whose class no longer names their bucket, and reminds the user to
-// protect the other buckets that hold cold data. examineProtection checks their versioning.
+// coldData reports the volumes that cannot get their class's eviction limits, and those whose class no
+// longer names their bucket. It reminds the user to protect the other buckets that hold cold data.
+// examineProtection checks their versioning.
 func (e *examination) coldData() {
 	volumes := map[string]int{} // by bucket URL
 	for _, o := range e.Volumes {
+		if text := e.EvictionKept(o); text != "" {
+			e.add(finding.Warns, aboutVolume(o), text, rules.FixEvictionKept)
+		}
 		switch cold := o.Status.Cold; {
 		case e.ColdBucketKnown(o), cold.Bound() && e.Classes == nil:
 			volumes[cold.Bucket]++

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -35,12 +36,8 @@ const (
 // It reports whether it changed the binding.
 func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (changed bool, _ Event) {
 	cold := &o.Status.Cold
-	name := cmp.Or(cold.Class, o.Spec.Class)
+	name, limits := p.wantedEviction(o)
 	class := p.Classes[name]
-	limits := spec.EvictionOf(class)
-	if class.Bucket.Local { // the limits are meant for the bucket that the class is moving to
-		limits = spec.Eviction{}
-	}
 	switch {
 	case cold.Bound() && class.Bucket.URL != cold.Bucket && p.ColdBucketKnown(o):
 		cold.Bucket = class.Bucket.URL
@@ -68,14 +65,48 @@ func (p *pass) reconcileCold(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (chan
 		return changed, p.whyNoEviction(o)
 	}
 	if node, path := p.reserveLocalContent(o, limits.Above); node != "" {
-		return changed, warning(ReasonEvictionKept, "the volume keeps its eviction limits, because those of VolumeClass %s "+
-			"would exceed the overcommit ratio of the disk %s on node %s; fix: free that disk, or raise the Helm value "+
-			"overcommit", name, path, node)
+		return changed, warning(ReasonEvictionKept, "the volume %s; fix: %s", keptEviction(name, node, path), FixEvictionKept)
 	}
 	if v.EvictAbove, v.EvictAfter = limits.Above, limits.After; !limits.Enabled() {
 		return changed, normal(ReasonEvictionDisabled, "the replicas are downloading their cold data from the bucket")
 	}
 	return changed, normal(ReasonEvictionEnabled, "cold data is evicted to the bucket of class %s (%s)", name, limits)
+}
+
+// wantedEviction returns the class that determines a volume's eviction limits, and those limits.
+func (s *State) wantedEviction(o *v1alpha1.VolumeObject) (class string, limits spec.Eviction) {
+	class = cmp.Or(o.Status.Cold.Class, o.Spec.Class)
+	if s.Classes[class].Bucket.Local { // the limits are meant for the bucket that the class is moving to
+		return class, spec.Eviction{}
+	}
+	return class, spec.EvictionOf(s.Classes[class])
+}
+
+// FixEvictionKept is the advice for the result of EvictionKept.
+const FixEvictionKept = "free that disk, or raise the Helm value overcommit"
+
+// EvictionKept explains why a volume does not get the higher eviction limits of its class. It returns
+// "" if the disks have the space for them.
+func (s *State) EvictionKept(o *v1alpha1.VolumeObject) string {
+	class, limits := s.wantedEviction(o)
+	more := additionalLocalContent(o, limits.Above)
+	if more <= 0 || !s.ColdBucketKnown(o) {
+		return ""
+	}
+	if node, path := s.exceededDisk(o, func(string) int64 { return more }); node != "" {
+		return keptEviction(class, node, path)
+	}
+	return ""
+}
+
+func keptEviction(class, node, path string) string {
+	return fmt.Sprintf("keeps its eviction limits, because those of VolumeClass %s would exceed the overcommit ratio "+
+		"of the disk %s on node %s", class, path, node)
+}
+
+// additionalLocalContent returns how much more space each replica needs with another evictAbove.
+func additionalLocalContent(o *v1alpha1.VolumeObject, evictAbove int64) int64 {
+	return volume.OnDisk(o.Spec.Size, evictAbove) - onDisk(o, o.Spec.Size)
 }
 
 // raise is the space that higher eviction limits have claimed on a node, and that its report may not
@@ -88,7 +119,7 @@ type raise struct {
 // reserveLocalContent claims the space that a volume needs with another evictAbove. If a disk cannot
 // promise that space, it claims nothing and returns the disk.
 func (p *pass) reserveLocalContent(o *v1alpha1.VolumeObject, evictAbove int64) (node, path string) {
-	more := volume.OnDisk(o.Spec.Size, evictAbove) - onDisk(o, o.Spec.Size)
+	more := additionalLocalContent(o, evictAbove)
 	if more <= 0 {
 		return "", ""
 	}
