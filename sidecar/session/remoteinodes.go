@@ -176,7 +176,9 @@ func (t *remoteInodes) lacksXattr(ino meta.Ino, name string) bool {
 	case name == xattrCapability:
 		return in.flags&meta.FlagPlain != 0 || in.noCapabilities
 	default:
-		return in.flags&(meta.FlagAccessACL|meta.FlagDefaultACL) == 0 && strings.HasPrefix(name, "system.posix_acl_")
+		observed := in.changes > 0 // not yet for a file that an earlier sidecar has opened
+		return observed && in.flags&(meta.FlagAccessACL|meta.FlagDefaultACL) == 0 &&
+			strings.HasPrefix(name, "system.posix_acl_")
 	}
 }
 
