@@ -99,6 +99,8 @@ func (v *volume) startRemote(owner *remote.Client) (err error) {
 		settings := v.spec.Settings()
 		settings.SyncWrites, settings.ConcurrentDirectIO = !cfg.PipelineWrites, v.session.ConcurrentDirectIO()
 		v.settings.Store(&settings)
+	} else {
+		v.trace.SetShared()
 	}
 	v.trace.SetTree(v.session, v.spec.DirectoryNames())
 	if v.setState(status.Recovering); v.spec.FSType == "" { // a block volume becomes Mounted in bringUpDisk

@@ -40,12 +40,13 @@ type treeSearch struct {
 	paths atomic.Pointer[map[uint64]foundPath] // a stored map is never modified
 	asked atomic.Bool                          // ServePaths is running
 
-	mu    sync.Mutex // held during a search; acquired before directories.mu
-	tree  Tree
-	named bool
-	files map[uint64]foundPath // the results of ServePaths, which must not become labels
-	next  int64                // earliest start time of the next search
-	walk  []position           // positions left to read; empty if no walk is in progress
+	mu     sync.Mutex // held during a search; acquired before directories.mu
+	tree   Tree
+	named  bool
+	shared bool                 // see SetShared
+	files  map[uint64]foundPath // the results of ServePaths, which must not become labels
+	next   int64                // earliest start time of the next search
+	walk   []position           // positions left to read; empty if no walk is in progress
 }
 
 type position struct{ dir, after uint64 }
@@ -62,6 +63,16 @@ func (v *VolumeRecorder) SetTree(tree Tree, named bool) {
 		v.search.mu.Lock()
 		defer v.search.mu.Unlock()
 		v.search.tree, v.search.named = tree, named
+	}
+}
+
+// SetShared keeps scrapes from searching the tree for the directories of files. Each pod of a shared
+// volume would otherwise list all directories at the owner. Call it before SetTree.
+func (v *VolumeRecorder) SetShared() {
+	if v != nil {
+		v.search.mu.Lock()
+		defer v.search.mu.Unlock()
+		v.search.shared = true
 	}
 }
 
@@ -111,7 +122,9 @@ func (s *treeSearch) run(d *directories, busiest []directoryCounts, now int64) {
 	if s.named {
 		s.findPaths(busiest, now)
 	}
-	s.findFiles(d)
+	if !s.shared {
+		s.findFiles(d)
+	}
 }
 
 func (s *treeSearch) findPaths(busiest []directoryCounts, now int64) {
