@@ -44,7 +44,9 @@ func (db *metaDB) metrics() pebble.Metrics {
 func (db *metaDB) diskBytes() int64 {
 	p := &db.sampler
 	p.mu.Lock()
-	size, current := p.last.DiskSpaceUsage(), p.inFlight == nil && p.current.Load()
+	size := p.last.DiskSpaceUsage()
+	// Pebble subtracts deleted tables from its metrics only after it has reported their deletion.
+	current := p.inFlight == nil && p.current.Load() && p.last.Table.Local.ObsoleteSize == 0
 	p.mu.Unlock()
 	if !current {
 		m := db.metrics()
