@@ -69,14 +69,23 @@ func (s *Store) CompactXattrs(free int64) {
 	d.stored, d.cancel = d.live, cancel
 	d.running.Go(func() {
 		defer cancel()
-		lower, upper := meta.AllXattrs()
-		if err := s.db.pebble.Compact(ctx, lower, upper, true); err != nil && ctx.Err() == nil {
+		if err := s.db.compactXattrs(ctx); err != nil && ctx.Err() == nil {
 			_ = s.fail(fmt.Errorf("compact extended attributes: %w", err)) // the next write returns it
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.cancel = nil
 	})
+}
+
+// compactXattrs compacts twice. Pebble stops at the lowest level that had tables when the call began, and
+// thus misses the values that a running compaction moves below it. The second call is cheap otherwise.
+func (db *metaDB) compactXattrs(ctx context.Context) error {
+	lower, upper := meta.AllXattrs()
+	if err := db.pebble.Compact(ctx, lower, upper, true); err != nil {
+		return err
+	}
+	return db.pebble.Compact(ctx, lower, upper, true)
 }
 
 // close ends any compaction.
