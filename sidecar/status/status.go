@@ -70,6 +70,8 @@ type Pod struct {
 	// Lacks lists features that the node cannot provide to the pod, each as a sentence with the
 	// fix.
 	Lacks []string `json:"lacks,omitempty"`
+	// Error says why a client got no status from the sidecar. The pod's volumes are then unknown.
+	Error string `json:"-"`
 }
 
 // Volume is the status of one volume of a pod, as reported by its owner.

@@ -29,7 +29,7 @@ func pathCommand(program string, t Target) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			pods, err := podsOf(cmd.Context(), sidecars, volume)
+			pods, _, err := podsOf(cmd.Context(), sidecars, volume)
 			if err != nil {
 				return err
 			}

@@ -43,11 +43,10 @@ sidecar restarts; then the original rule applies again.`,
 // rule shows or changes the rule in every sidecar that mounts a volume, because each one samples the
 // requests of its own pod. It continues after a sidecar fails.
 func rule(ctx context.Context, out io.Writer, s Sidecars, volume string, to []string) error {
-	pods, err := podsOf(ctx, s, volume)
+	pods, errs, err := podsOf(ctx, s, volume)
 	if err != nil {
 		return err
 	}
-	var errs []error
 	for _, pod := range pods {
 		text, err := sidecarRule(ctx, s, pod, volume, to)
 		switch {
@@ -82,25 +81,34 @@ func sidecarRule(ctx context.Context, s Sidecars, pod, volume string, to []strin
 	return answer.Rule, nil
 }
 
-// podsOf returns the pods whose sidecars report a volume. It fails if there is none.
-func podsOf(ctx context.Context, s Sidecars, volume string) (pods []string, err error) {
+// podsOf returns the pods whose sidecars report a volume, and an error for each unreachable pod that
+// may also mount it. It fails if no sidecar reports the volume.
+func podsOf(ctx context.Context, s Sidecars, volume string) (pods []string, unreachable []error, err error) {
 	report, err := s.Status(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var known []string
+	remote := false
 	for _, p := range report.Pods {
+		if p.Error != "" {
+			unreachable = append(unreachable, fmt.Errorf("pod %s may mount volume %q, but its sidecar is unreachable: %s", p.Name, volume, p.Error))
+		}
 		for _, v := range p.Volumes {
 			if v.Volume == volume {
-				pods = append(pods, p.Name)
+				pods, remote = append(pods, p.Name), remote || v.Remote
 				break
 			}
 			known = append(known, v.Volume)
 		}
 	}
-	if len(pods) > 0 {
-		return pods, nil
+	switch {
+	case remote:
+		return pods, unreachable, nil
+	case len(pods) > 0: // no other sidecar serves the volume
+		return pods, nil, nil
 	}
-	return nil, fmt.Errorf("no pod of this namespace serves a volume %q; its volumes are: %s; use -n for another namespace",
+	missing := fmt.Errorf("no pod of this namespace serves a volume %q; its volumes are: %s; use -n for another namespace",
 		volume, cmp.Or(strings.Join(known, ", "), "none"))
+	return nil, nil, errors.Join(missing, errors.Join(unreachable...))
 }

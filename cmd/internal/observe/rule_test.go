@@ -18,16 +18,23 @@ type sharedSidecars struct {
 	Sidecars
 	rules  map[string]string // by pod
 	broken string            // a pod whose requests fail
+	silent string            // a pod that reports no status
 }
 
 func newSharedSidecars() sharedSidecars {
 	return sharedSidecars{rules: map[string]string{"a": "auto", "b": "auto", "c": "auto", "db": "auto"}}
 }
 
-func (sharedSidecars) Status(context.Context) (status.Report, error) {
-	files := []status.Volume{{Volume: "files"}}
-	return status.Report{Pods: []status.Pod{{Name: "a", Volumes: files}, {Name: "b", Volumes: files},
-		{Name: "db", Volumes: []status.Volume{{Volume: "data"}}}, {Name: "c", Volumes: files}}}, nil
+func (s sharedSidecars) Status(context.Context) (status.Report, error) {
+	files := []status.Volume{{Volume: "files", Remote: true}}
+	pods := []status.Pod{{Name: "a", Volumes: files}, {Name: "b", Volumes: files},
+		{Name: "db", Volumes: []status.Volume{{Volume: "data"}}}, {Name: "c", Volumes: files}}
+	for i, p := range pods {
+		if p.Name == s.silent {
+			pods[i] = status.Pod{Name: p.Name, Error: "timeout"}
+		}
+	}
+	return status.Report{Pods: pods}, nil
 }
 
 func (s sharedSidecars) Get(_ context.Context, pod, _ string) ([]byte, error) {
@@ -65,4 +72,15 @@ func TestRuleContinuesAfterAFailedSidecar(t *testing.T) {
 	s.broken = "a"
 	require.ErrorIs(t, rule(t.Context(), &strings.Builder{}, s, "files", []string{"off"}), errNotMounted)
 	require.Equal(t, map[string]string{"a": "auto", "b": "off", "c": "off", "db": "auto"}, s.rules)
+}
+
+func TestRuleNamesUnreachableSidecars(t *testing.T) {
+	s := newSharedSidecars()
+	s.silent = "b"
+	require.ErrorContains(t, rule(t.Context(), &strings.Builder{}, s, "files", []string{"off"}), `pod b may mount volume "files"`)
+	require.Equal(t, map[string]string{"a": "off", "b": "auto", "c": "off", "db": "auto"}, s.rules)
+	require.NoError(t, rule(t.Context(), &strings.Builder{}, s, "data", nil), "only its own pod can mount this volume")
+
+	s.silent = "db"
+	require.ErrorContains(t, rule(t.Context(), &strings.Builder{}, s, "data", nil), `pod db may mount volume "data", but its sidecar is unreachable: timeout`)
 }

@@ -96,8 +96,8 @@ func (s *Sidecars) Pods(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// Status returns the status of each sidecar. A pod whose sidecar does not respond is listed without
-// volumes. Status returns an error if no sidecar responds.
+// Status returns the status of each sidecar. A pod whose sidecar does not respond is listed with
+// its error. Status returns an error if no sidecar responds.
 func (s *Sidecars) Status(ctx context.Context) (status.Report, error) {
 	pods, err := s.list(ctx)
 	report, errs := status.Report{Pods: make([]status.Pod, len(pods))}, make([]error, len(pods))
@@ -109,6 +109,9 @@ func (s *Sidecars) Status(ctx context.Context) (status.Report, error) {
 				err = json.Unmarshal(b, &report.Pods[i])
 			}
 			report.Pods[i].Name, errs[i] = p.name, err
+			if err != nil {
+				report.Pods[i].Error = err.Error()
+			}
 		})
 	}
 	all.Wait()

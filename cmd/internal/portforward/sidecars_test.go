@@ -69,6 +69,8 @@ func TestSidecars(t *testing.T) {
 	report, err := s.Status(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, "data-db-0", report.Pods[0].Volumes[0].Volume)
+	require.Empty(t, report.Pods[0].Error)
+	require.Contains(t, report.Pods[1].Error, "hostNetwork")
 	_, err = s.Get(t.Context(), "host", "/status")
 	require.ErrorContains(t, err, "hostNetwork")
 	_, err = s.Get(t.Context(), "db-0", "/activity")
