@@ -98,7 +98,7 @@ otelEnv: {}
 # Labels of every Deployment, DaemonSet and StatefulSet, and of their pods.
 commonLabels: {}
 # The pods of the webhook. A podAntiAffinity replaces the default one, which prefers different zones.
-webhookResources: {requests: {cpu: 20m, memory: 48Mi}}
+webhookResources: {requests: {cpu: 100m, memory: 48Mi}}
 webhookNodeSelector: {}
 webhookAffinity: {}
 webhookTolerations: []

@@ -241,16 +241,21 @@ func (p *placement) volume(ctx context.Context, pod *corev1.Pod, slot spec.Slot,
 // may create a new slot, it returns no nodes. Otherwise it returns the nodes of all slots, one of
 // which will become free.
 func (p *placement) choose(ctx context.Context, namespace string, slots map[int]*v1alpha1.VolumeObject, engine v1alpha1.Engine, replicas int) (nodes []string, err error) {
+	all := slices.Collect(maps.Values(slots))
+	owners, err := lookUpAll(ctx, all, func(ctx context.Context, v *v1alpha1.VolumeObject) (*corev1.Pod, error) {
+		return p.user(ctx, namespace, ownerOf(v))
+	})
+	if err != nil {
+		return nil, err
+	}
 	var free []*v1alpha1.VolumeObject
-	for _, v := range slots {
-		if owner, err := p.user(ctx, namespace, ownerOf(v)); err != nil {
-			return nil, err
-		} else if owner == nil || owner.DeletionTimestamp != nil {
-			free = append(free, v)
+	for i, owner := range owners {
+		if owner == nil || owner.DeletionTimestamp != nil {
+			free = append(free, all[i])
 		}
 	}
 	if len(free) == 0 && len(slots) >= replicas {
-		free = slices.Collect(maps.Values(slots))
+		free = all
 	}
 	p.found = append(p.found, free...)
 	for _, v := range free {

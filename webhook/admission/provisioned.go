@@ -64,17 +64,17 @@ func (h *pods) provisionedClaims(ctx context.Context, req admission.Request) (al
 		return nil, err
 	}
 	_, hasDefault := own[spec.DefaultClass]
-	l := claimLookup{live: h.places.live, volumes: h.places.volumes, namespace: req.Namespace, classes: spec.BuiltIn(),
-		defaultClass: webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)}
+	l := claimLookup{live: &onceReader{Reader: h.places.live}, volumes: h.places.volumes, namespace: req.Namespace,
+		classes: spec.BuiltIn(), defaultClass: webhook.UnnamedClass(webhook.Node, &corev1.PodSpec{}, hasDefault)}
 	maps.Copy(l.classes, own)
-	for _, use := range uses {
-		c, err := l.classify(ctx, use)
-		if err != nil {
-			return nil, err
-		}
+	found, err := lookUpAll(ctx, uses, l.classify)
+	if err != nil {
+		return nil, err
+	}
+	for i, c := range found {
 		// In a user namespace, the sidecar cannot start without a disk directory for each claim.
 		if c != nil && (c.Class != "" || !spec.UserNamespace(&pod.Spec)) {
-			c.Volume, c.Restores = use.Volume, c.Restores || use.Device
+			c.Volume, c.Restores = uses[i].Volume, c.Restores || uses[i].Device
 			all = append(all, *c)
 		}
 	}

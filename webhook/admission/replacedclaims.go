@@ -15,32 +15,25 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// claims reads the PersistentVolumeClaims of a namespace for one request, each at most once. err is
-// set if a read failed.
+// claims reads the PersistentVolumeClaims of a namespace for one request. err is set if a read failed.
 type claims struct {
 	live      client.Reader
 	namespace string
-	read      map[string]*corev1.PersistentVolumeClaim
 	err       error
 }
 
 // get implements webhook.Options.Claim.
 func (c *claims) get(ctx context.Context) func(name string) *corev1.PersistentVolumeClaim {
 	return func(name string) *corev1.PersistentVolumeClaim {
-		claim, ok := c.read[name]
-		if ok || name == "" {
-			return claim
+		if name == "" {
+			return nil
 		}
-		claim = &corev1.PersistentVolumeClaim{}
+		claim := &corev1.PersistentVolumeClaim{}
 		if err := c.live.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: name}, claim); err != nil {
 			if claim = nil; !apierrors.IsNotFound(err) {
 				c.err = err
 			}
 		}
-		if c.read == nil {
-			c.read = map[string]*corev1.PersistentVolumeClaim{}
-		}
-		c.read[name] = claim
 		return claim
 	}
 }

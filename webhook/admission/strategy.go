@@ -77,18 +77,13 @@ func scaled(v *intstr.IntOrString, roundUp bool) int {
 // singleWriterClaim returns a claim of Remora that the pod writes to and that is not ReadWriteMany, or "".
 // A claim that does not exist yet is found at the next update, which is the first to replace a pod.
 func (h strategies) singleWriterClaim(ctx context.Context, namespace string, pod *corev1.Pod) (string, error) {
-	l := claimLookup{live: h.live, volumes: h.live, namespace: namespace, defaultClass: spec.ReplicatedClass}
-	for _, use := range pvc.Uses(pod) {
-		if !pvc.Writes(&pod.Spec, use.Claim) {
-			continue
-		}
-		if c, err := l.classify(ctx, use); err != nil {
-			return "", err
-		} else if c != nil && c.singleWriter {
-			return use.Claim, nil
-		}
+	l := claimLookup{live: &onceReader{Reader: h.live}, volumes: h.live, namespace: namespace, defaultClass: spec.ReplicatedClass}
+	uses := slices.DeleteFunc(pvc.Uses(pod), func(u pvc.Use) bool { return !pvc.Writes(&pod.Spec, u.Claim) })
+	found, err := lookUpAll(ctx, uses, l.classify)
+	if i := slices.IndexFunc(found, func(c *podClaim) bool { return c != nil && c.singleWriter }); i >= 0 {
+		return uses[i].Claim, nil
 	}
-	return "", nil
+	return "", err
 }
 
 // stopOldPodFirst returns the patch that removes the surge of a Deployment, and describes it. The

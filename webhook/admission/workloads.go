@@ -39,7 +39,7 @@ func (h *workloads) mutate(ctx context.Context, req admission.Request) (admissio
 			return admission.Allowed(""), unchanged // validate reports the error
 		}
 	}
-	claimReader := &claims{live: h.live, namespace: req.Namespace}
+	claimReader := &claims{live: &onceReader{Reader: h.live}, namespace: req.Namespace}
 	now, problems, err := webhook.Complete(req.Object.Raw, req.OldObject.Raw, claimReader.size(ctx))
 	switch {
 	case claimReader.err != nil:
@@ -77,7 +77,7 @@ func (h *workloads) validate(ctx context.Context, req admission.Request) (admiss
 			return admission.Allowed(""), unchanged
 		}
 	}
-	claimReader := &claims{live: h.live, namespace: req.Namespace}
+	claimReader := &claims{live: &onceReader{Reader: h.live}, namespace: req.Namespace}
 	_, result, problems, err := h.classes.inject(ctx, req.Object.Raw, webhook.Options{Mode: h.mode, Config: h.config,
 		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding}) // mutate has checked the claims
 	if err == nil && len(result.Workloads) > 0 {

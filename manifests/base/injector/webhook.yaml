@@ -47,7 +47,7 @@ spec:
         ports: [{name: webhook, containerPort: 9443}, {name: metrics, containerPort: 8080}, {name: health, containerPort: 8081}]
         livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, failureThreshold: 6}
         readinessProbe: {httpGet: {path: /readyz, port: health}, periodSeconds: 1}
-        resources: {"requests":{"cpu":"20m","memory":"48Mi"}}
+        resources: {"requests":{"cpu":"100m","memory":"48Mi"}}
         securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
 apiVersion: v1
