@@ -93,11 +93,10 @@ func TestClassSchedule(t *testing.T) {
 		for _, name := range []string{"data", "logs", "wal", "input", "reports"} {
 			manifests = append(manifests, claim(name, plain, "64Mi"))
 		}
-		// A pod with an annotated volume cannot be applied twice, so each is retried alone.
-		for _, manifest := range []string{strings.Join(manifests, "\n---\n"),
-			manyVolumes("app", s.name, "", pods["app"]...), manyVolumes("job", s.name, "", pods["job"]...)} {
-			n.until("the claims and pods to be admitted", func() bool { return n.tryApply(manifest) == nil })
-		}
+		manifests = append(manifests, manyVolumes("app", s.name, "", pods["app"]...), manyVolumes("job", s.name, "", pods["job"]...))
+		manifest := strings.Join(manifests, "\n---\n")
+		n.until("the claims and pods to be admitted", func() bool { return n.tryApply(manifest) == nil })
+		n.apply(manifest) // applying the same pods again is allowed
 		spaces = append(spaces, n)
 	}
 	sums := map[*space]string{}

@@ -95,9 +95,14 @@ func TestMeshWebhookSeesTheInjectedPods(t *testing.T) {
 	first := func(name string) node {
 		return all["MutatingWebhookConfiguration /"+name]["webhooks"].([]any)[0].(node)
 	}
-	for _, field := range []string{"rules", "matchConditions"} {
-		require.Equal(t, first("remora")[field], first("00-remora-mesh")[field])
-	}
+	// The injector also receives updates, which its second condition selects.
+	injector, mesh := first("remora"), first("00-remora-mesh")
+	injector["rules"].([]any)[0].(node)["operations"] = []any{"CREATE"}
+	require.Equal(t, injector["rules"], mesh["rules"])
+	conditions := injector["matchConditions"].([]any)
+	require.Len(t, conditions, 2)
+	require.Equal(t, conditions[:1], mesh["matchConditions"])
+	require.Regexp(t, `^request.operation != 'UPDATE' \|\|`, conditions[1].(node)["expression"])
 }
 
 func TestWebhookHostNetwork(t *testing.T) {

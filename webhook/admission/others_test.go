@@ -193,6 +193,7 @@ func TestWithoutWebhook(t *testing.T) {
 		return k.client.Patch(t.Context(), running.DeepCopy(), client.RawPatch("application/strategic-merge-patch+json", []byte(text)))
 	}
 	require.NoError(t, patch(`{"metadata":{"labels":{"a":"b"},"annotations":{"a":"b"},"$deleteFromPrimitiveList/finalizers":["batch.kubernetes.io/job-tracking"]}}`))
+	require.NoError(t, patch(`{"spec":{"containers":[{"name":"app","image":"app:2"}]}}`))
 	for _, text := range []string{`{"spec":{"initContainers":[{"name":"remora","image":"remora:v2"}]}}`, `{"metadata":{"annotations":{"remora.dev/status":null}}}`, `{"metadata":{"annotations":{"data.remora.dev/size":"2Gi"}}}`} {
 		require.ErrorContains(t, patch(text), `failed calling webhook "pods.remora.dev"`, text)
 	}

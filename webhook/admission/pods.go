@@ -32,8 +32,11 @@ type pods struct {
 	selinuxLevels bool // see Config
 }
 
-// mutate injects a new pod.
+// mutate injects a new pod, or keeps the injection of an updated one.
 func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Response, outcome) {
+	if req.Operation == admissionv1.Update && req.SubResource == "" {
+		return keepInjection(req)
+	}
 	if req.Operation != admissionv1.Create || req.SubResource != "" {
 		return admission.Allowed(""), unchanged
 	}
@@ -57,14 +60,14 @@ func (h *pods) mutate(ctx context.Context, req admission.Request) (admission.Res
 	}
 	var lookup error
 	places := h.places
-	places.claims = provisioned
+	places.claims, places.live = provisioned, &onceReader{Reader: places.live}
 	place := func(w webhook.Workload) (nodes []string, problems []spec.Problem) {
 		pod := &corev1.Pod{ObjectMeta: object.Metadata, Spec: w.Template.Spec}
 		pod.Namespace = req.Namespace
 		nodes, problems, lookup = places.nodes(ctx, pod, w.Spec)
 		return nodes, problems
 	}
-	claimReader := &claims{live: h.places.live, namespace: req.Namespace}
+	claimReader := &claims{live: places.live, namespace: req.Namespace}
 	options := webhook.Options{Mode: h.mode, Config: h.config, Place: place, Prefer: places.preference,
 		SizeOfClaim: claimReader.size(ctx), OnFinding: ignoreFinding, Provisioned: provisioned.list()}
 	options.Config.Workload = spec.WorkloadOf(&object.Metadata)

@@ -13,7 +13,7 @@ webhooks:
 - name: pods.remora.dev
   admissionReviewVersions: [v1]
   clientConfig: {service: {namespace: {{ .Release.Namespace }}, name: remora-webhook, path: /mutate-pods}{{ template "remora.caBundle" . }}}
-  rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods], scope: Namespaced}]
+  rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [pods], scope: Namespaced}]
   namespaceSelector:
     matchExpressions:
     - {key: remora.dev/injection, operator: In, values: [enabled]}
@@ -34,6 +34,14 @@ webhooks:
       has(v.csi) && v.csi.driver == 'remora.dev')) &&
       (!has(object.metadata.annotations) || 'remora.dev/status' in object.metadata.annotations ||
       !('remora.dev/inject' in object.metadata.annotations) || object.metadata.annotations['remora.dev/inject'] != 'false')
+  # An update is sent only if it changes what the injection may have replaced, as a second kubectl
+  # apply does. Those fields are immutable, except for the affinity of a pod with scheduling gates.
+  - name: reverts
+    expression: >-
+      request.operation != 'UPDATE' || has(oldObject.metadata.annotations) && 'remora.dev/status' in oldObject.metadata.annotations &&
+      (object.spec.?volumes != oldObject.spec.?volumes || object.spec.?affinity != oldObject.spec.?affinity ||
+      object.spec.containers.map(c, c.?volumeMounts) != oldObject.spec.containers.map(c, c.?volumeMounts) ||
+      object.spec.?initContainers.orValue([]).map(c, c.?volumeMounts) != oldObject.spec.?initContainers.orValue([]).map(c, c.?volumeMounts))
   failurePolicy: Fail
   reinvocationPolicy: IfNeeded
   sideEffects: None
