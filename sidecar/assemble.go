@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,9 @@ type sidecar struct {
 	sharedMetrics *remote.Metrics
 	diskUsage     diskUsage
 	flusher       bool // result of block.BecomeFlusher
+
+	terminating     chan struct{} // closed when the pod's preStop hook has run
+	terminatingOnce sync.Once
 }
 
 // newSidecar creates the parts of a sidecar and connects them. It opens no disk and no mount. The
@@ -66,7 +70,7 @@ type sidecar struct {
 func newSidecar(cfg Config) (_ *sidecar, err error) {
 	s := &sidecar{cfg: cfg, auth: authority.Files{Dir: strings.TrimPrefix(cfg.Authority, "file:")},
 		background: pace.NewBackground(), damper: sysmon.NewDamper(), helper: session.NewHelper(cfg.Ask),
-		memory: newMemory(&cfg, membudget.ReadCgroup(os.DirFS("/")))}
+		memory: newMemory(&cfg, membudget.ReadCgroup(os.DirFS("/"))), terminating: make(chan struct{})}
 	if cfg.inCluster() {
 		s.cluster = clusterview.New(s.cfg.plugin())
 		s.auth = s.cluster

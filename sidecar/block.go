@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/remora-storage/remora/cachefs"
@@ -25,8 +23,8 @@ import (
 //     mkfs.
 //  3. mountDisk has the holder mount the disk, unless the disk is already mounted. Only then is the
 //     volume Mounted.
-//  4. unmountDisks runs at shutdown. The sidecar keeps serving until the kernel has written back
-//     all dirty data.
+//  4. When the pod terminates, the sidecar keeps serving until the kernel has written back all
+//     dirty data (termination.go).
 //
 // For a raw disk, step 2 extends the file instead of formatting it, and step 3 gives the device that size.
 
@@ -216,42 +214,6 @@ func (v *volume) requestDiskOp(ctx context.Context, r block.Request) error {
 		r.FSGroup, r.FSGroupPolicy = rule.GID, rule.Policy
 	}
 	return v.client.Disk(ctx, v.s.socket(v.s.cfg.Holder), r)
-}
-
-// untilUnmounted returns a context that is canceled only after ctx is canceled and the block
-// volumes are unmounted. Writeback needs the FUSE sessions and the replicas until then. In dev mode
-// the supervisor unmounts the disks before it stops a sidecar.
-func (s *sidecar) untilUnmounted(ctx context.Context) (_ context.Context, stop func()) {
-	if !s.cfg.inCluster() || !s.hasDisks() {
-		return ctx, func() {}
-	}
-	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	forget := context.AfterFunc(ctx, func() {
-		defer cancel()
-		s.unmountDisks(serving)
-	})
-	return serving, func() { forget(); cancel() }
-}
-
-func (s *sidecar) hasDisks() bool {
-	return slices.ContainsFunc(s.allVolumes(), func(v *volume) bool { return v.spec.FSType != "" })
-}
-
-// unmountDisks has no timeout, because the pod's grace period decides how long the writeback may take.
-func (s *sidecar) unmountDisks(ctx context.Context) {
-	var all sync.WaitGroup
-	for _, v := range s.allVolumes() {
-		if v.device.Load() == nil && v.remoteDisk.Load() == nil {
-			continue
-		}
-		all.Go(func() {
-			if err := v.RunDiskOp(ctx, block.Unmount); err != nil && !block.Is(err, block.Busy) {
-				s.cfg.Logger.Error("cannot unmount block volume; unsynced writes are lost if the pod stops now",
-					"volume", v.status().Volume, "err", err)
-			}
-		})
-	}
-	all.Wait()
 }
 
 // HasDevice implements backup.Mount. A keeper cannot freeze the file system of a remote mount, and

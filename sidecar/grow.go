@@ -21,8 +21,8 @@ const (
 type growth struct {
 	size atomic.Int64 // the size that applications can use; 0 while it is unknown
 
-	mu     sync.Mutex // held while a disk grows
-	frozen bool       // a snapshot has frozen the disk, and growing would thaw it
+	mu     sync.Mutex // held while a disk grows or syncs
+	frozen bool       // a snapshot has frozen the disk, and either operation would thaw it
 }
 
 func (g *growth) setFrozen(frozen bool) {

@@ -38,6 +38,7 @@ func (s *sidecar) listen() (stop func(), err error) {
 	mux.HandleFunc("GET /status", s.hiddenFromPods(s.status))
 	mux.HandleFunc("GET /metrics", s.hiddenFromPods(s.trace.Handler().ServeHTTP))
 	s.observe(mux)
+	mux.HandleFunc("POST /terminating", localOnly(s.serveTerminating))
 	mux.HandleFunc("POST /warm", localOnly(s.warm))
 	mux.HandleFunc("POST /snapshots/diff", localOnly(s.diffSnapshots))
 	if l.Addr().Network() == "unix" { // only the socket's owner can reach these endpoints

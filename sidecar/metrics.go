@@ -101,7 +101,7 @@ func newBlockMetrics(s *sidecar) *blockMetrics {
 	return &blockMetrics{s: s,
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "remora_volume_block_operation_duration_seconds",
-			Help: "Time to format, mount (or grow), freeze, thaw or unmount a block volume; " +
+			Help: "Time to format, mount (or grow), freeze, thaw, sync or unmount a block volume; " +
 				"outcome is ok or the failure reason.",
 			Buckets: []float64{.01, .1, 1, 10, 60, 600},
 		}, []string{"volume", "operation", "outcome"}),

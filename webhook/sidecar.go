@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -89,6 +90,9 @@ func sidecar(s spec.Spec, m Mode, cfg Config, pod *corev1.PodSpec) corev1.Contai
 	}
 	if m != Dev && mayStartSlowly(s) {
 		awaitSlowStart(&c, at)
+	}
+	if m != Dev && mayHaveDisk(s) {
+		announceTermination(&c, at)
 	}
 	return c
 }
@@ -242,6 +246,20 @@ func mayStartSlowly(s spec.Spec) bool {
 func awaitSlowStart(c *corev1.Container, at statusAddress) {
 	c.Lifecycle, c.StartupProbe = nil, startupProbe(at.probe)
 	c.StartupProbe.FailureThreshold = 7 * 24 * 3600 / probePollSeconds
+}
+
+// mayHaveDisk reports whether a pod may have a block-backed volume or a raw device. The mode of a
+// claim is certain only after it is bound.
+func mayHaveDisk(s spec.Spec) bool {
+	return len(s.Provisioned) > 0 || slices.ContainsFunc(s.Served(), func(v spec.Volume) bool { return v.FSType != "" })
+}
+
+// announceTermination adds a preStop hook, with which the sidecar starts to write back its disks.
+// The kubelet runs the hook at once, but sends SIGTERM only after the application has exited.
+func announceTermination(c *corev1.Container, at statusAddress) {
+	c.Lifecycle = cmp.Or(c.Lifecycle, &corev1.Lifecycle{})
+	c.Lifecycle.PreStop = &corev1.LifecycleHandler{
+		Exec: &corev1.ExecAction{Command: []string{"/bin/remora-init", "terminating", at.probe}}}
 }
 
 func dev(c *corev1.Container) {

@@ -12,6 +12,8 @@
 // with a leading zero, is the kubelet's probe and has a shorter timeout. PORT may also be
 // unix:PATH.
 //
+// `remora-init terminating PORT` is the preStop hook. It makes the sidecar write back its disks.
+//
 // `remora-init wait` blocks until SIGTERM or SIGINT. It is the only process in a node's guard pod.
 //
 // remora-init is a separate binary with minimal imports because it stays in the memory of every
@@ -29,12 +31,16 @@ import (
 
 func main() {
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: remora-init PROGRAM ARGUMENTS... | remora-init ready PORT")
+		fmt.Fprintln(os.Stderr, "usage: remora-init PROGRAM ARGUMENTS... | remora-init ready|terminating PORT")
 		os.Exit(2)
 	}
-	if len(os.Args) == 3 && os.Args[1] == "ready" {
-		if err := ready(os.Args[2], readyTimeout(os.Args[2])); err != nil {
-			fmt.Println("remora-init: ready:", err)
+	hooks := map[string]func(address string) error{
+		"ready":       func(address string) error { return ready(address, readyTimeout(address)) },
+		"terminating": terminating,
+	}
+	if hook := hooks[os.Args[1]]; hook != nil && len(os.Args) == 3 {
+		if err := hook(os.Args[2]); err != nil {
+			fmt.Printf("remora-init: %s: %v\n", os.Args[1], err)
 			os.Exit(1)
 		}
 		return

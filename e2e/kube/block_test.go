@@ -5,6 +5,7 @@ package kube
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -57,6 +58,43 @@ func TestBlockVolume(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestApplicationOutlastsItsGracePeriod deletes the first pod of a block-backed claim. Its application
+// ignores SIGTERM, so the sidecar must write the unsynced data back while the application still runs.
+func TestApplicationOutlastsItsGracePeriod(t *testing.T) {
+	parallel(t)
+	s := newLocalSpace(t)
+	s.class(s.name, "{replicas: 3, keepFor: 0s}")
+	class := s.storageClass("block", "volumeBindingMode: WaitForFirstConsumer, parameters: {mode: block, class: "+s.name+"}")
+	s.apply(claim("data", class, "1Gi"))
+	s.apply(barePod("first", "", usesClaim("data"), shell("app", "data", "while :; do sleep 1; done")))
+	s.ready("first")
+	write := func(file string) string {
+		return s.inPod("first", "dd if=/dev/urandom of="+file+" bs=1M count=32 2>/dev/null; md5sum <"+file)
+	}
+	sums := write("/data/before")
+	s.kubectl("delete", "pod", "first", "--grace-period=3600", "--wait=false")
+	sums += write("/data/after")
+	overlapping := s.diskOperations("first", "sync") + 1
+	s.until("the write-back", func() bool { return s.diskOperations("first", "sync") > overlapping })
+	s.kubectl("delete", "pod", "first", "--grace-period=1")
+
+	s.mount("data")
+	require.Equal(t, sums, s.inPod("data", "md5sum </data/before; md5sum </data/after"))
+}
+
+// diskOperations returns how often a pod's sidecar has completed an operation on its disks.
+func (s *space) diskOperations(pod, operation string) (total int) {
+	s.t.Helper()
+	metrics := s.kubectl("get", "--raw", "/api/v1/namespaces/"+s.name+"/pods/"+pod+":9440/proxy/metrics")
+	counts := regexp.MustCompile(`block_operation_duration_seconds_count{operation="` + operation + `".*} (\d+)`)
+	for _, match := range counts.FindAllStringSubmatch(metrics, -1) {
+		count, err := strconv.Atoi(match[1])
+		require.NoError(s.t, err)
+		total += count
+	}
+	return total
 }
 
 // TestBlockStorageClass checks that a claim of the shipped StorageClass for small files gets a file

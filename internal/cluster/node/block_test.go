@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -72,6 +73,47 @@ func TestDiskOfAPod(t *testing.T) {
 	require.Equal(t, "not synced", string(last))
 	c.side.end(syscall.SIGTERM)
 	c.hold.end(syscall.SIGTERM)
+}
+
+// TestSidecarIsKilledAfterTheGracePeriod checks that unsynced writes from before and after the preStop
+// hook survive, although the sidecar has no time to unmount the disk.
+func TestSidecarIsKilledAfterTheGracePeriod(t *testing.T) {
+	longtest.Skip(t)
+	r := newRig(t, nil)
+	r.status = freePort(t)
+	old := r.blockPod("node")
+	r.publishAll(old)
+	s := r.sidecar(old)
+	dir := r.diskAt(r.target(old, "data"))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "before"), []byte("before"), 0o600))
+	require.Zero(t, r.diskSyncs())
+
+	res, err := http.Post("http://"+r.status+"/terminating", "", nil)
+	require.NoError(t, err)
+	require.NoError(t, res.Body.Close())
+	r.eventually("the disk is synced", func() bool { return r.diskSyncs() > 0 })
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "after"), []byte("after"), 0o600))
+	overlapping := r.diskSyncs() + 1
+	r.eventually("the disk is synced again", func() bool { return r.diskSyncs() > overlapping })
+	s.kill()
+	r.unpublish(old, "data", "remora-disks")
+
+	next := r.blockPod("node")
+	r.publishAll(next)
+	r.sidecar(next)
+	dir = r.diskAt(r.target(next, "data"))
+	for _, name := range []string{"before", "after"} {
+		content, err := r.read(filepath.Join(dir, name))
+		require.NoError(t, err)
+		require.Equal(t, name, string(content))
+	}
+	r.unpublish(next, "data", "remora-disks")
+}
+
+// diskSyncs returns how often the sidecar at r.status has synced its disk.
+func (r *rig) diskSyncs() float64 {
+	const series = `remora_volume_block_operation_duration_seconds_count{operation="sync",outcome="ok",volume="data-db-0"}`
+	return max(r.metricAt(r.status, series), 0)
 }
 
 // TestTwoPodsForADisk checks that a force-deleted pod's file system is fenced before the next pod's

@@ -319,8 +319,11 @@ func (p *process) finish() {
 }
 
 // metric returns the value of a plugin metric, or -1 if it is unavailable.
-func (r *rig) metric(name string) float64 {
-	res, err := http.Get("http://" + r.cfg.Listen + "/metrics")
+func (r *rig) metric(name string) float64 { return r.metricAt(r.cfg.Listen, name) }
+
+// metricAt is like metric, for the process that listens on address.
+func (r *rig) metricAt(address, name string) float64 {
+	res, err := http.Get("http://" + address + "/metrics")
 	if err != nil {
 		return -1
 	}

@@ -83,3 +83,17 @@ func TestReadyWhenTheUsualLoopbackAddressIsRedirected(t *testing.T) {
 	defer s.Close()
 	require.NoError(t, ready(strconv.Itoa(l.Addr().(*net.TCPAddr).Port), time.Second))
 }
+
+func TestTerminating(t *testing.T) {
+	var calls atomic.Int32
+	mux := http.NewServeMux()
+	s := httptest.NewServer(mux)
+	defer s.Close()
+	port := strconv.Itoa(s.Listener.Addr().(*net.TCPAddr).Port)
+	require.ErrorContains(t, terminating(port), "404")
+
+	mux.HandleFunc("POST /terminating", func(http.ResponseWriter, *http.Request) { calls.Add(1) })
+	require.NoError(t, terminating(port))
+	require.EqualValues(t, 1, calls.Load())
+	require.ErrorIs(t, terminating("unix:"+filepath.Join(t.TempDir(), "missing")), syscall.ENOENT)
+}
