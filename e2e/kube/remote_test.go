@@ -73,6 +73,29 @@ func TestRemoteMounts(t *testing.T) {
 	}
 }
 
+// TestRemoteDiskGrowsOnALateNode expands a block-backed claim while the node plugin of its pod is cut off
+// from the API server. The sidecar receives the new size from the owner first.
+func TestRemoteDiskGrowsOnALateNode(t *testing.T) {
+	s := newFaultySpace(t)
+	s.class(s.name, "{"+witnessedRemotely+" keepFor: 0s}")
+	parameters := "parameters: {mode: block, fs: xfs, class: " + s.name + "}"
+	s.apply(claim("data", s.storageClass("block", "volumeBindingMode: WaitForFirstConsumer, "+parameters), "1Gi"))
+	s.apply(barePod("app", "", usesClaim("data")+selectNode("n3"), idleContainer()))
+	s.awaitEvent(s.ready("app").Name, "VolumeRemote", "does not select this node")
+	mounts := s.diskOperations("app", "mount")
+
+	system := &space{t: t, k: s.k, name: "remora-system"}
+	defer s.drop("n3")
+	s.drop("n3", "postrouting ip daddr "+system.ready(system.pluginOn("n3")).Status.PodIP+" tcp sport { 443, 6443 }")
+	s.kubectl("patch", "pvc", "data", "-p", `{"spec":{"resources":{"requests":{"storage":"2Gi"}}}}`)
+	s.until("an attempt to grow the disk", func() bool { return s.diskOperations("app", "mount") > mounts })
+	require.Less(t, s.mebibytes("app", "app"), 1100)
+
+	s.drop("n3")
+	s.expand("data", "2Gi")
+	require.Greater(t, s.mebibytes("app", "app"), 1900)
+}
+
 // TestDisklessPool runs PostgreSQL on a fourth node, which stores nothing. It compares pgbench with a pod on a
 // storage node, kills the owner's keeper, and then the pod's node.
 func TestDisklessPool(t *testing.T) {

@@ -69,6 +69,7 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if err != nil {
 		return err
 	}
+	requested := r.Disk.Size
 	if s.cfg.DiskSize != nil && !disk.Raw() { // no tool reads a raw disk, and its sidecar sets the size
 		r.Disk.Size = s.cfg.DiskSize(r.Volume)
 	}
@@ -88,11 +89,22 @@ func (s *Server) doDisk(ctx context.Context, c *conn, r request) error {
 	if failure != nil && failure.Reason != block.Busy && s.cfg.DiskFailed != nil {
 		s.cfg.DiskFailed(r.Volume, failure)
 	}
-	b, err := line(diskResponse{failure})
+	b, err := line(diskResponse{unlessSmaller(failure, r.Disk, requested)})
 	if err == nil {
 		_, _ = c.Write(b) // the sidecar may have died meanwhile
 	}
 	return err
+}
+
+// unlessSmaller returns the result of a request, unless it has mounted the disk at less than the
+// requested size. The sidecar of a remote mount gets its size from another node, which may receive
+// an expansion earlier than this one.
+func unlessSmaller(result *block.Error, done block.Request, requested int64) *block.Error {
+	if done.Op != block.Mount || done.Size >= requested || result != nil && result.Reason != block.NoDirtyLimit {
+		return result
+	}
+	return &block.Error{Reason: block.NotGrown, Message: fmt.Sprintf(
+		"the node has not received the volume's new size yet: it allows %d of %d bytes", done.Size, requested)}
 }
 
 // diskOf returns the disk if session identifies the current FUSE connection. For an orphan mount,
