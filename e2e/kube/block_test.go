@@ -69,7 +69,7 @@ func TestApplicationOutlastsItsGracePeriod(t *testing.T) {
 	class := s.storageClass("block", "volumeBindingMode: WaitForFirstConsumer, parameters: {mode: block, class: "+s.name+"}")
 	s.apply(claim("data", class, "1Gi"))
 	s.apply(barePod("first", "", usesClaim("data"), shell("app", "data", "while :; do sleep 1; done")))
-	s.ready("first")
+	p := s.ready("first")
 	write := func(file string) string {
 		return s.inPod("first", "dd if=/dev/urandom of="+file+" bs=1M count=32 2>/dev/null; md5sum <"+file)
 	}
@@ -78,7 +78,9 @@ func TestApplicationOutlastsItsGracePeriod(t *testing.T) {
 	sums += write("/data/after")
 	overlapping := s.diskOperations("first", "sync") + 1
 	s.until("the write-back", func() bool { return s.diskOperations("first", "sync") > overlapping })
-	s.kubectl("delete", "pod", "first", "--grace-period=1")
+	s.killContainer(p, "remora") // as the kubelet does after the grace period
+	s.killContainer(p, "app")
+	s.until("the pod to be deleted", func() bool { return s.pod("first") == nil })
 
 	s.mount("data")
 	require.Equal(t, sums, s.inPod("data", "md5sum </data/before; md5sum </data/after"))
