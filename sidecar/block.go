@@ -61,7 +61,7 @@ func (v *volume) openDevice(ctx context.Context) error {
 // bringUpDisk formats and mounts a block volume. It runs concurrently with the pod's other volumes,
 // which must not wait for a long file system check or a broken disk.
 func (v *volume) bringUpDisk(ctx context.Context) error {
-	if v.spec.FSType == "" {
+	if v.spec.FSType == "" || v.s.cfg.StandIn != nil {
 		return nil
 	}
 	switch err := v.mountDisk(v.s.trace.Join(ctx, v.s.workflow)); {

@@ -36,6 +36,7 @@ func (c *Config) addClaims(ctx context.Context) error {
 		switch v, err := claim.Volume(); {
 		case err != nil:
 			return fmt.Errorf("claim %s: %w", claim.Name, err)
+		case c.StandIn != nil && !slices.Contains(c.StandIn, v.Name):
 		case claim.Guest:
 			c.Logger.Info("another pod's sidecar serves the claim, standing by", "claim", claim.Name)
 			c.guestOf = append(c.guestOf, pod.Names[v.Name])

@@ -13,13 +13,15 @@ import (
 	"github.com/remora-storage/remora/sidecar/status"
 )
 
-// The kernel writes a disk's dirty pages back through the sidecar, so they are lost when the kubelet
-// kills it. The sidecar gets SIGTERM only after the application has exited, and only 2 s more if the
-// application has used up the grace period. Write-back therefore has two steps:
+// The kernel writes a disk's dirty pages back through the sidecar. The sidecar gets SIGTERM only after
+// the application has exited, and only 2 s more if the application has used up the grace period.
+// Write-back therefore has these steps:
 //
 //  1. The preStop hook runs as soon as the pod terminates, and calls POST /terminating. From then
 //     on, the sidecar syncs each disk repeatedly.
 //  2. After SIGTERM, unmountDisks writes back the rest.
+//  3. If the kubelet kills the sidecar before that ends, the node plugin starts a stand-in
+//     (Config.StandIn). Privileged mode has no such step.
 
 // terminationSyncPause is the pause between two syncs of a disk while the pod terminates.
 const terminationSyncPause = 500 * time.Millisecond

@@ -3,6 +3,8 @@ package volume
 import (
 	"slices"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/remora-storage/remora/api/v1alpha1"
 )
 
@@ -50,4 +52,25 @@ func NextEpoch(v *v1alpha1.Volume, inLog uint64) {
 // next pod replaces the owner on another node.
 func FailingOver(o *v1alpha1.VolumeObject) bool {
 	return o.Status.OwnerUID != "" && slices.Contains(o.Status.Avoid, o.PodNode())
+}
+
+// AnnotationMountedBy on a Volume is the UID of the pod for which a node has its disk mounted. The node's
+// page cache may hold unsynced data until its plugin removes the annotation.
+const AnnotationMountedBy = v1alpha1.Group + "/mounted-by"
+
+// SetMountedBy sets AnnotationMountedBy, or removes it if uid is empty, and reports whether that is a change.
+func SetMountedBy(o *v1alpha1.VolumeObject, uid string) (changed bool) {
+	changed = o.Annotations[AnnotationMountedBy] != uid
+	if uid == "" {
+		delete(o.Annotations, AnnotationMountedBy)
+	} else {
+		metav1.SetMetaDataAnnotation(&o.ObjectMeta, AnnotationMountedBy, uid)
+	}
+	return changed
+}
+
+// MayWriteBack reports whether the node of a volume's owner may still write its disk back, even if the pod
+// has ended. A failover gives that data up.
+func MayWriteBack(o *v1alpha1.VolumeObject) bool {
+	return o.Status.OwnerUID != "" && o.Annotations[AnnotationMountedBy] == o.Status.OwnerUID && !FailingOver(o)
 }

@@ -26,6 +26,6 @@ func rootCommand(binary string) *cobra.Command {
 	}
 	root := plugin.EmptyRoot("Run and manage Remora's cluster components")
 	commandgroup.Add(root, plugin.Commands(),
-		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand(), selftestProbeCommand()})
+		[]*cobra.Command{webhookCommand(), nodeCommand(), controllerCommand(), holdCommand(), blockHelperCommand(), jailCommand(), selftestProbeCommand()})
 	return root
 }

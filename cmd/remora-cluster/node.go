@@ -61,7 +61,7 @@ The standard OTEL_* variables configure the export of traces and metrics (docs/o
 				cfg.Cluster = &cluster
 			}
 			cfg.Confinement = &node.Confinement{API: client, Namespace: namespace, CacheDir: cluster.CacheDir, KeyService: keyService}
-			cfg.API, cfg.RefuseVolatile = client, true
+			cfg.API, cfg.RefuseVolatile, cfg.Sidecar = client, true, "/bin/remora"
 			return node.Run(cmd.Context(), cfg)
 		},
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/remora-storage/remora/volume"
 )
 
 func withFS(manifest, fs, size string) string {
@@ -84,6 +86,41 @@ func TestApplicationOutlastsItsGracePeriod(t *testing.T) {
 
 	s.mount("data")
 	require.Equal(t, sums, s.inPod("data", "md5sum </data/before; md5sum </data/after"))
+}
+
+// TestSidecarIsKilledBeforeTheWriteBack stops the sidecar of a pod with unsynced data, so that the kubelet
+// must kill it. The next pod is already waiting, and must find that data.
+func TestSidecarIsKilledBeforeTheWriteBack(t *testing.T) {
+	parallel(t)
+	s := newLocalSpace(t)
+	s.class(s.name, "{"+witnessedRemotely+" keepFor: 0s}")
+	class := s.storageClass("block", "volumeBindingMode: WaitForFirstConsumer, parameters: {mode: block, class: "+s.name+"}")
+	s.apply(claim("data", class, "1Gi"))
+	s.apply(raw(claim("disk", "remora", "64Mi")))
+	pod := func(name, node string) string {
+		const volumes = "volumes: [{name: data, persistentVolumeClaim: {claimName: data}}, {name: disk, persistentVolumeClaim: {claimName: disk}}],"
+		return strings.Replace(barePod(name, "", volumes+selectNode(node), idleContainer()),
+			"volumeMounts:", "volumeDevices: [{name: disk, devicePath: /disk}], volumeMounts:", 1)
+	}
+	s.apply(pod("pod-0", "n1"))
+	// On n3, the mount of the file system is remote.
+	for i, step := range []struct{ deletion, next string }{{"--force", "n3"}, {"--now", "n2"}, {"--force", "n2"}} {
+		old, next := s.ready(fmt.Sprint("pod-", i)), fmt.Sprint("pod-", i+1)
+		sums := s.inPod(old.Name, "head -c 16777216 /dev/urandom | tee /data/file /disk | md5sum")
+		for _, process := range s.processes(old, "remora") {
+			pid, _, _ := strings.Cut(process, " ")
+			s.nodeShell(old.Spec.NodeName, "kill -STOP "+pid)
+		}
+		s.kubectl("delete", "pod", old.Name, step.deletion, "--wait=false")
+		s.apply(pod(next, step.next))
+		s.ready(next)
+		require.Equal(t, sums+sums, s.inPod(next, "md5sum </data/file; head -c 16777216 /disk | md5sum"), "after %+v", step)
+	}
+	s.kubectl("delete", "pod", "pod-3")
+	s.until("the disks to be released", func() bool {
+		return !strings.Contains(s.kubectl("get", "volumes.remora.dev", "-o", "yaml"), volume.AnnotationMountedBy)
+	})
+	require.Empty(t, s.kubectl("get", "events", "--field-selector=reason=WriteBackFailed", "-o", "name"))
 }
 
 // diskOperations returns how often a pod's sidecar has completed an operation on its disks.

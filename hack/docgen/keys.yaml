@@ -93,6 +93,9 @@
     key-holder:
       kind: annotation
       text: 'The node that keeps the second [share of the key](../operate/security.md#encryption-and-keys) of an encrypted volume with one replica. The controller sets it.'
+    mounted-by:
+      kind: annotation
+      text: 'The UID of the pod whose disk a node may still [write back](../use/block.md#shutdown-failures-and-snapshots). The node plugin sets and removes it.'
     access-mode:
       kind: annotation
       text: 'The access mode that `kubectl remora claim` gives the next claim. The controller copies it from the current one, except for a shared volume.'

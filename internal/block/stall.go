@@ -47,6 +47,9 @@ func untilUnchanged(ctx context.Context, limit time.Duration, sample func() stri
 	return ctx, func() { cancel(nil); <-done }
 }
 
+// Attached reports whether target has a loop device, above which the kernel may have dirty pages.
+func Attached(target string) bool { return deviceOf(target) != "" }
+
 // deviceOf returns the sysfs directory of the loop device of target, or "" if there is none.
 func deviceOf(target string) string {
 	if m, _ := mountOf(target); m != nil {

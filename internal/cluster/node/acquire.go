@@ -18,6 +18,7 @@ import (
 	"github.com/remora-storage/remora/internal/apipath"
 	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/volume"
 	"github.com/remora-storage/remora/webhook/spec"
 )
@@ -128,6 +129,8 @@ func (ad *admitter) readSlot(ctx context.Context, id acquirer, name string, want
 				err: status.Errorf(codes.FailedPrecondition, "Volume %s is in use by pod %s; only one pod can use "+
 					"a volume at a time, so this pod starts after the other is deleted "+
 					"(a Deployment needs strategy Recreate)", o.Name, o.Status.OwnerPod)}
+		default:
+			s.busy = cmp.Or(s.busy, ad.checkWrittenBack(ctx, o))
 		}
 		if node := volume.Bound(new(o.Volume())); node != "" && node != ad.cfg.Node && !ad.mayBeRemote(id.pod, v) {
 			s.elsewhere = ad.elsewhere(o, node)
@@ -221,6 +224,9 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		granted := admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v),
 			Block: v.Mode == spec.ModeBlock, StartsEmpty: v.Bucket.From == "", Remote: s.isRemote(i), OwnerSettings: ad.settingsIfRemote(v),
 			DeclinedSize: declined[i]}
+		if granted.Block {
+			granted.Settings = podsocket.NewClaim(want[i])
+		}
 		if o, err = ad.acquireAs(ctx, id, o, granted, s.remote[i]); err != nil {
 			// Reuse the directories only after a definite rejection. After other errors, the write
 			// may have succeeded.
@@ -256,7 +262,7 @@ func (ad *admitter) acquireAs(ctx context.Context, by acquirer, o *v1alpha1.Volu
 	if v.Remote {
 		return ad.acquireRemotely(ctx, by, o, v, whyRemote)
 	}
-	return ad.acquireVolume(ctx, by, o, v.Disk)
+	return ad.acquireVolume(ctx, by, o, v)
 }
 
 func isLocal(v spec.Volume) bool { return v.Engine == v1alpha1.EngineLocal }
@@ -351,12 +357,12 @@ func (ad *admitter) warnOfClass(id podID, o *v1alpha1.VolumeObject, v spec.Volum
 
 // acquireVolume makes the pod the owner of a Volume, and grants the pod a range of epochs in the same
 // write. It writes nothing if the pod is already the owner.
-func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.VolumeObject, disk string) (_ *v1alpha1.VolumeObject, err error) {
+func (ad *admitter) acquireVolume(ctx context.Context, by acquirer, o *v1alpha1.VolumeObject, v admitted) (_ *v1alpha1.VolumeObject, err error) {
 	ad.noteFailover(by.UID, o)
-	was := o.Volume()
+	was, disk := o.Volume(), v.Disk
 	now := was.Clone()
 	volume.Acquire(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, disk, ad.dispensable(ctx, o))
-	owns := volume.Equal(was, now)
+	owns := !ad.markMounted(o, by.UID, v) && volume.Equal(was, now)
 	if ad.replicas != nil {
 		ad.replicas.Reserve(replicas.Dir{Namespace: o.Namespace, Name: disk})
 		if owns {

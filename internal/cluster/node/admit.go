@@ -16,6 +16,7 @@ import (
 	"github.com/remora-storage/remora/internal/cluster/node/internal/replicas"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/internal/fsgroup"
+	"github.com/remora-storage/remora/sidecar/podsocket"
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
@@ -50,6 +51,9 @@ type admitted struct {
 	// shared across nodes. OwnerSettings is not empty if it may get one.
 	Remote        bool   `json:"remote,omitempty"`
 	OwnerSettings string `json:"ownerSettings,omitempty"`
+	// Settings is what the sidecar's arguments say about an annotated block volume. A stand-in needs it after
+	// the pod is gone.
+	Settings podsocket.Claim `json:"settings,omitzero"`
 }
 
 // admission describes the volumes that a pod has been granted. It is immutable.
@@ -158,6 +162,7 @@ type admitter struct {
 	pods     *podTable
 	replicas *replicas.Service // nil without Config.Cluster
 	quit     chan struct{}     // closed at shutdown, to end waits for a terminating pod
+	waits    writeBackWaits
 }
 
 // identify reads the pod and its namespace from the API server. It rejects a pod that does not

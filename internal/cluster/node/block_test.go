@@ -116,11 +116,11 @@ func (r *rig) diskSyncs() float64 {
 	return max(r.metricAt(r.status, series), 0)
 }
 
-// TestTwoPodsForADisk checks that a force-deleted pod's file system is fenced before the next pod's
-// is mounted. It then corrupts the superblock, and finally requests the volume in filesystem mode.
+// TestTwoPodsForADisk checks that the file system of a force-deleted pod that keeps running is fenced before
+// the next pod's is mounted. It then corrupts the superblock, and finally requests the volume in filesystem mode.
 func TestTwoPodsForADisk(t *testing.T) {
 	longtest.Skip(t)
-	r := newRig(t, nil)
+	r := newRig(t, func(c *node.Config) { c.WriteBackWait = shortStall })
 	old := r.blockPod("node")
 	r.publishAll(old)
 	s := r.sidecar(old)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,12 @@ type Config struct {
 	HangBudget time.Duration
 	// EndBudget replaces HangBudget for a pod that is being deleted. Zero means 10 seconds.
 	EndBudget time.Duration
+	// WriteBackWait is how long a pod waits for the disk of a pod that has ended to be written back. Zero means 5
+	// minutes.
+	WriteBackWait time.Duration
+	// Sidecar is the path of the static binary remora, which serves the disks of pods whose sidecars were killed.
+	// Empty disables that.
+	Sidecar string
 	// Linger is how long a stopping plugin waits for sidecars that are restarting. Zero means 15
 	// seconds.
 	Linger time.Duration
@@ -168,6 +175,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	def(&c.HangBudget, 10*time.Minute, "--hang-budget")
 	def(&c.EndBudget, 10*time.Second, "--end-budget")
+	c.WriteBackWait = cmp.Or(c.WriteBackWait, 5*time.Minute)
 	def(&c.Linger, 15*time.Second, "--linger")
 	def(&c.Orders, 30*time.Second, "--orders")
 	def(&c.Registration, 5*time.Minute, "--registration")

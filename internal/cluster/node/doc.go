@@ -25,8 +25,9 @@
 //     event, so that applications get errors instead of blocking forever. A terminating pod has a
 //     shorter budget.
 //  4. The kubelet unpublishes each volume. The plugin detaches and aborts the mount without
-//     accessing it. The pod's socket is removed with its last volume. Disk directories outlive
-//     pods.
+//     accessing it. A disk is written back first, if necessary through a stand-in for the sidecar
+//     (standin.go), and the next pod waits for that (predecessor.go). The pod's socket is removed
+//     with its last volume. Disk directories outlive pods.
 //
 // The Volume of a claim exists before its first pod. The plugin finds it through the claim and its
 // PersistentVolume (pvc.go), and pods on one node may share it (guests.go).

@@ -43,6 +43,9 @@ func (ad *admitter) join(ctx context.Context, id podID, pod *corev1.Pod, c bound
 		users = append(users, owner)
 	}
 	if len(users) == 0 {
+		if busy := ad.checkWrittenBack(ctx, o); busy != nil {
+			return false, busy
+		}
 		return false, nil
 	}
 	busy := &refusal{reason: "VolumeBusy",

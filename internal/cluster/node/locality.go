@@ -93,7 +93,7 @@ func (ad *admitter) acquireRemotely(ctx context.Context, by acquirer, o *v1alpha
 	was := o.Volume()
 	now := was.Clone()
 	volume.AcquireRemotely(&now, volume.Owner{Pod: by.Name, UID: by.UID, Node: ad.cfg.Node}, v.OwnerSettings)
-	if now.Size = max(now.Size, v.Size); volume.Equal(was, now) {
+	if now.Size = max(now.Size, v.Size); !ad.markMounted(o, by.UID, v) && volume.Equal(was, now) {
 		return o, ad.replicas.Ledger().Observe(ctx, o)
 	}
 	o.Status.Workload, o.Status.NamespaceUID = by.workload, by.namespaceUID

@@ -7,18 +7,20 @@ import (
 
 // metrics holds the plugin's Prometheus metrics.
 type metrics struct {
-	registry      *prometheus.Registry
-	calls         *prometheus.HistogramVec
-	pause         prometheus.Histogram
-	asked         *prometheus.CounterVec
-	aborted       prometheus.Counter
-	remade        prometheus.Counter
-	devicesLost   prometheus.Counter
-	handovers     prometheus.Counter
-	noQuota       prometheus.Counter
-	eventsDropped prometheus.Counter
-	eventsLimited prometheus.Counter
-	saturated     *prometheus.CounterVec
+	registry         *prometheus.Registry
+	calls            *prometheus.HistogramVec
+	pause            prometheus.Histogram
+	asked            *prometheus.CounterVec
+	aborted          prometheus.Counter
+	remade           prometheus.Counter
+	devicesLost      prometheus.Counter
+	handovers        prometheus.Counter
+	standIns         prometheus.Counter
+	failedWriteBacks prometheus.Counter
+	noQuota          prometheus.Counter
+	eventsDropped    prometheus.Counter
+	eventsLimited    prometheus.Counter
+	saturated        *prometheus.CounterVec
 }
 
 // Metrics returns the registry of a plugin without pods, from which docs/reference/metrics.md is
@@ -48,6 +50,9 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		devicesLost: counter("lost_devices_total", "Pods that must be recreated because a raw device has failed for good."),
 		handovers: counter("handovers_total",
 			"Same-node claims that another pod on the node took over when their owner ended."),
+		standIns: counter("stand_ins_total", "Sidecars that the node plugin started to write back the disks of a pod that had ended."),
+		failedWriteBacks: counter("failed_write_backs_total",
+			"Block-backed volumes and raw devices that were closed before their write-back ended. Unsynced data may be lost."),
 		noQuota: counter("unlimited_directories_total",
 			"Disk directories set up without a size limit because the file system has no project quotas."),
 		eventsDropped: counter("events_dropped_total", "Kubernetes events that could not be written."),
@@ -65,7 +70,7 @@ func newMetrics(pods *podTable, disk *spaceMonitor) *metrics {
 		})
 	}
 	m.registry.MustRegister(m.calls, m.pause, m.asked, m.aborted, m.remade, m.handovers, m.noQuota, m.eventsDropped,
-		m.eventsLimited, m.saturated, m.devicesLost,
+		m.eventsLimited, m.saturated, m.devicesLost, m.standIns, m.failedWriteBacks,
 		gauge("mounts", "FUSE mounts of pods on this node.", func(*serving) bool { return true }),
 		gauge("unserved_mounts", "Mounts whose sidecar has exited. Application I/O blocks until it restarts.",
 			func(s *serving) bool { return s.served && !s.now && !s.aborted }),

@@ -50,6 +50,7 @@ type pod struct {
 	asking     bool                // pollTermination is running
 	ending     bool                // the pod is terminating
 	ended      bool                // all of the pod's containers have exited
+	settling   bool                // writeBackUnserved is running in the background
 	noHeir     bool                // no guest can take over the remaining mounts
 	dirty      bool                // serving has changes that are not in the state file yet
 	deviceLost bool                // see loseDevice
@@ -73,6 +74,7 @@ type serving struct {
 	now     bool      // a sidecar is serving the mount now
 	since   time.Time // when a sidecar last started or stopped serving
 	aborted bool      // the connection was aborted, and no sidecar has a new one yet
+	settled bool      // writeBackUnserved has dealt with the disk
 }
 
 func newPod(id podID) *pod {
@@ -102,6 +104,7 @@ func (n *node) release(p *pod) {
 		defer n.replicas.Reassign()
 	}
 	n.pods.remove(p.id.UID)
+	wake(n.podRemoved)
 }
 
 // runDir returns the host directory that the pod sees as run/.
@@ -249,16 +252,13 @@ func (n *node) notify(p *pod, e holder.Event) {
 			n.metrics.pause.Observe(time.Since(s.since).Seconds())
 		}
 		p.dirty = p.dirty || !s.served
-		s.served, s.now, s.since, s.aborted = true, true, time.Now(), false
+		s.served, s.now, s.since, s.aborted, s.settled = true, true, time.Now(), false, false
 		log.Info("sidecar is serving the volume")
 	case holder.Gone:
 		if s.now {
 			s.now, s.since = false, time.Now()
 			log.Warn("sidecar exited; application I/O blocks until it restarts", "budget", n.cfg.HangBudget)
-			select {
-			case n.sidecarExited <- struct{}{}:
-			default:
-			}
+			wake(n.sidecarExited)
 		}
 	case holder.Remade:
 		if !s.served {
@@ -267,5 +267,13 @@ func (n *node) notify(p *pod, e holder.Event) {
 		n.metrics.remade.Inc()
 		s.served, s.since = false, time.Now() // no application is blocked on the new mount
 		n.noteRemount(p, e.Volume, s.name)
+	}
+}
+
+// wake signals a channel with a buffer of one, without blocking.
+func wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

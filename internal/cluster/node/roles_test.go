@@ -20,6 +20,7 @@ import (
 
 	"github.com/remora-storage/remora/internal/block"
 	"github.com/remora-storage/remora/internal/cluster/node"
+	"github.com/remora-storage/remora/internal/cluster/node/host"
 	"github.com/remora-storage/remora/internal/cluster/node/kube"
 	"github.com/remora-storage/remora/sidecar"
 )
@@ -60,10 +61,12 @@ func TestMain(m *testing.M) {
 	defer stop()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	role := os.Getenv(roleVariable)
-	if len(os.Args) == 2 && os.Args[1] == block.HelperCommand {
-		role = block.HelperCommand
+	if len(os.Args) > 1 && (os.Args[1] == block.HelperCommand || os.Args[1] == host.JailCommand) {
+		role = os.Args[1]
 	}
 	switch role {
+	case host.JailCommand:
+		err = host.EnterJail(os.Args[2:])
 	case block.HelperCommand:
 		err = block.RunHelper(os.Stdin, os.Stdout)
 	case "":

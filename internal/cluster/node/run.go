@@ -40,6 +40,8 @@ type node struct {
 	failed      chan error
 	// sidecarExited wakes watch, so that a handover begins at once.
 	sidecarExited chan struct{}
+	// podRemoved wakes releaseDisks.
+	podRemoved chan struct{}
 
 	metrics   *metrics
 	spans     *telemetry.Recorder // may be nil
@@ -54,7 +56,8 @@ type node struct {
 }
 
 func newNode(ctx context.Context, cfg Config) *node {
-	n := &node{cfg: cfg, ctx: ctx, failed: make(chan error, 4), sidecarExited: make(chan struct{}, 1)}
+	n := &node{cfg: cfg, ctx: ctx, failed: make(chan error, 4), sidecarExited: make(chan struct{}, 1),
+		podRemoved: make(chan struct{}, 1)}
 	n.pods = &podTable{byUID: map[string]*pod{}}
 	n.space = &spaceMonitor{cfg: &n.cfg}
 	n.metrics = newMetrics(n.pods, n.space)
@@ -111,6 +114,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	if n.replicas != nil {
+		n.background.Go(func() { n.releaseDisks(socketsCtx) })
 		n.background.Go(func() {
 			if err := n.replicas.Run(socketsCtx); err != nil {
 				n.fail(err)

@@ -56,7 +56,8 @@ func (n *node) save(p *pod) error {
 }
 
 func (n *node) removeState(uid string) error {
-	return errors.Join(remove(n.cfg.stateFile(uid)), remove(filepath.Join(n.runDir(uid), socketName)), remove(n.runDir(uid)), remove(n.cfg.podDir(uid)))
+	return errors.Join(remove(n.cfg.stateFile(uid)), remove(filepath.Join(n.runDir(uid), socketName)), remove(n.runDir(uid)),
+		n.removeStandInRoot(uid), remove(n.cfg.podDir(uid)))
 }
 
 func remove(path string) error {

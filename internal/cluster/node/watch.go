@@ -47,10 +47,13 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 		if p.ending && !shared {
 			budget = min(budget, n.cfg.EndBudget)
 		}
+		ending := p.ending && !shared
 		switch {
+		case ending && (p.ended || waited > budget) && s.mount.Block() && !s.settled:
+			n.startWriteBack(p)
 		case p.ended && !shared:
 			n.closeExited(p, s)
-		case waited > budget:
+		case waited > budget || ending && s.settled:
 			n.abort(p, volume, s, waited)
 		default:
 			ask = true

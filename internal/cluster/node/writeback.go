@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -21,27 +22,43 @@ import (
 
 // writeBack flushes and unmounts a block volume that is about to be closed. It stops when the
 // disk stalls for limit.
-func writeBack(m *holder.Mount, limit time.Duration, log *slog.Logger) {
+func writeBack(m *holder.Mount, limit time.Duration) error {
 	if !m.Block() {
-		return
+		return nil
 	}
 	ctx, stop := m.UntilStalled(context.Background(), limit)
 	defer stop()
 	// ErrBusy means that all data was written, and only the unmount failed.
-	if err := m.Unmount(ctx); err != nil && !errors.Is(err, holder.ErrBusy) {
-		log.Warn("cannot write a block volume back; data that was not synced is lost", "mount", m.Target(), "err", err)
+	if err := m.Unmount(ctx); !errors.Is(err, holder.ErrBusy) {
+		return err
 	}
+	return nil
 }
 
-// endMount removes a pod's mount, after a write-back if its sidecar is still serving. The caller
-// holds p.mu.
+// reportLoss reports a failed write-back of a pod's volume. It does nothing if err is nil.
+func (n *node) reportLoss(p *pod, volume string, err error) {
+	if err == nil {
+		return
+	}
+	n.metrics.failedWriteBacks.Inc()
+	n.cfg.Logger.Warn(writeBackFailed, "namespace", p.id.Namespace, "pod", p.id.Name, "volume", volume, "err", err)
+	n.events.podEvent(p.id, true, "WriteBackFailed", fmt.Sprintf("volume %s was closed before its disk was written back: %v. "+
+		"Synced data is intact, and other data may be lost", volume, err))
+}
+
+const writeBackFailed = "cannot write a block volume back; data that was not synced is lost"
+
+// endMount removes a pod's mount, after a write-back. The caller holds p.mu.
 func (n *node) endMount(p *pod, volume string) error {
+	if p.mounts[volume].mount.Block() {
+		n.writeBackUnserved(p)
+	}
 	p.live.Lock()
 	s := p.serving[volume]
-	served := s != nil && s.now
+	served := s != nil && s.now && !s.settled
 	p.live.Unlock()
 	if served {
-		writeBack(s.mount, n.cfg.EndBudget, n.cfg.Logger)
+		n.reportLoss(p, volume, writeBack(s.mount, n.cfg.EndBudget))
 	}
 	if s != nil && s.mount.Raw() {
 		n.loseShares(s.mount)
@@ -69,7 +86,9 @@ func detachAbandoned(dir string, limit time.Duration, log *slog.Logger) error {
 		} else if err != nil {
 			return err
 		}
-		writeBack(m, limit, log)
+		if err := writeBack(m, limit); err != nil {
+			log.Warn(writeBackFailed, "mount", m.Target(), "err", err)
+		}
 		if err := m.Close(); err != nil {
 			return err
 		}

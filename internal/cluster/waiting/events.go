@@ -78,6 +78,8 @@ func fixOf(event string) string {
 	switch event {
 	case "VolumeBusy":
 		return "stop the other pod, or give this pod its own volume"
+	case "VolumeWritingBack":
+		return "wait, and check that the kubelet and the node plugin of that node are running"
 	case "NotOptedIn":
 		return optIn("NAMESPACE")
 	case "VolumeMissing":

@@ -193,7 +193,7 @@ func (d *diagnosis) refusal(pod *corev1.Pod) *cause {
 	// The kubelet reports nothing while the sidecar's hook runs, so an admitted pod can look unchanged.
 	if !d.admitted(pod) {
 		refusals = append(refusals, "BudgetExceeded", "BudgetInvalid", "NoSuitableDisk", "RestoredWithoutData",
-			"VolumeBusy", "VolumeDeleted", "VolumeElsewhere", "VolumeMissing", "VolumeRefused")
+			"VolumeBusy", "VolumeDeleted", "VolumeElsewhere", "VolumeMissing", "VolumeRefused", "VolumeWritingBack")
 	}
 	return fromEvent(d.newest(pod, nodeEventLifetime, oneOf(refusals...)))
 }

@@ -80,6 +80,8 @@ func (p *pass) reconcileClients(o *v1alpha1.VolumeObject, v *v1alpha1.Volume) (e
 	v.Clients = slices.DeleteFunc(v.Clients, func(c v1alpha1.Client) bool {
 		if v.Remote && (p.InUse(o) || p.suspect[c.Node]) { // its guests, and the next pod's hints, need the node
 			return false
+		} else if v.Remote && volume.MayWriteBack(o) && !p.Nodes[c.Node].Down() {
+			return false
 		}
 		return p.index().pods[c.UID] == nil && p.lasted(clientGoneAfter, fact{"client gone", string(o.UID), c.UID})
 	})

@@ -34,6 +34,24 @@ func TestAPodWithARemoteMountFailsOver(t *testing.T) {
 	require.True(t, volume.FailingOver(o))
 }
 
+func TestARemoteMountOutlivesItsPodUntilItsDiskIsWrittenBack(t *testing.T) {
+	for name, end := range map[string]func(*world, *v1alpha1.VolumeObject){
+		"the disk is unmounted": func(_ *world, o *v1alpha1.VolumeObject) { volume.SetMountedBy(o, "") },
+		"the node is deleted":   func(w *world, _ *v1alpha1.VolumeObject) { delete(w.Nodes, "n4") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, o := newRemoteWorld(t)
+			volume.SetMountedBy(o, "db-0")
+			w.Pods = nil
+			w.run(time.Minute)
+			require.Len(t, o.Status.Clients, 1)
+			end(w, o)
+			w.run(time.Minute)
+			require.Empty(t, o.Status.Clients)
+		})
+	}
+}
+
 func TestThePodOfARemoteMountDoesNotHoldTheOwnersReplica(t *testing.T) {
 	w, o := newRemoteWorld(t)
 	w.switchOff(o.Status.OwnerNode)

@@ -37,7 +37,7 @@ func Bind(src, dst *Dir, flags Flags) error {
 // Tree is a directory that MountTrees mounts.
 type Tree struct {
 	Name  string
-	Dir   *Dir
+	Dir   *Dir // nil gives an empty directory
 	Flags Flags
 	// At lists the names at which the tree is mounted, and Name is then a symbolic link to the
 	// first. If At is empty, the tree is mounted at Name.
@@ -57,7 +57,9 @@ func (t Tree) bindIn(root *Dir) error {
 		if err != nil {
 			return err
 		}
-		err = Bind(t.Dir, place, t.Flags)
+		if t.Dir != nil {
+			err = Bind(t.Dir, place, t.Flags)
+		}
 		place.Close()
 		if err != nil {
 			return err
