@@ -117,7 +117,7 @@ controllerPodAnnotations: {}
 nodeSelector: {}
 nodeAffinity: {}
 nodeTolerations: [{operator: Exists}]
-# The pods of the node plugin.
+# The pods of the node plugin. A memory limit must leave room for a sidecar (docs/use/block.md#shutdown-failures-and-snapshots).
 nodeResources: {requests: {cpu: 20m, memory: 48Mi}}
 nodePodLabels: {}
 nodePodAnnotations: {}

@@ -5,7 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -26,9 +26,9 @@ func (r *rig) blockPod(mode string) *corev1.Pod {
 	})
 }
 
-// fsFlagOf returns the suffix that blockPod adds to the --volume flag, or "" for other pods.
-func fsFlagOf(p *corev1.Pod) string {
-	if strings.Contains(strings.Join(p.Spec.InitContainers[0].Args, " "), ext4Flag) {
+// fsFlagOf returns the suffix that blockPod adds to the --volume flag, or "" for other volumes.
+func fsFlagOf(p *corev1.Pod, volume string) string {
+	if slices.Contains(p.Spec.InitContainers[0].Args, "--volume="+flagOf(volume)+ext4Flag) {
 		return ext4Flag
 	}
 	return ""

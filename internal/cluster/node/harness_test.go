@@ -266,7 +266,7 @@ func (r *rig) sidecarAt(p *corev1.Pod, mode, disks string, volumes ...string) *p
 		volumes = []string{"data"}
 	}
 	for _, v := range volumes {
-		parsed, err := spec.ParseVolumeFlag(flagOf(v) + fsFlagOf(p))
+		parsed, err := spec.ParseVolumeFlag(flagOf(v) + fsFlagOf(p, v))
 		require.NoError(r.t, err)
 		cfg.Volumes = append(cfg.Volumes, parsed)
 	}

@@ -74,7 +74,8 @@ func (ad *admitter) isWritingBack(ctx context.Context, o *v1alpha1.VolumeObject)
 	if p := ad.pods.get(o.Status.OwnerUID); p != nil {
 		p.live.Lock()
 		defer p.live.Unlock()
-		return slices.ContainsFunc(slices.Collect(maps.Values(p.serving)), func(s *serving) bool { return s.name == o.Name && s.mayBeDirty() })
+		// Any disk of the pod counts, because a sidecar exits when one of its volumes is fenced.
+		return slices.ContainsFunc(slices.Collect(maps.Values(p.serving)), (*serving).mayBeDirty)
 	} else if o.PodNode() == ad.cfg.Node || !volume.MayWriteBack(o) {
 		return false
 	}

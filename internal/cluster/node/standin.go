@@ -136,7 +136,7 @@ func (n *node) runStandIn(ctx context.Context, p *pod, volumes []string) error {
 			n.cfg.Logger.Warn("cannot remove the root directory of a stand-in", "pod", p.id.Name, "err", err)
 		}
 	}()
-	if err := n.mountStandInRoot(p.id, a); err != nil {
+	if err := n.mountStandInRoot(p.id, a, volumes); err != nil {
 		return fmt.Errorf("create its root directory: %w", err)
 	}
 	program := filepath.Join("/bin", filepath.Base(n.cfg.Sidecar))
@@ -172,8 +172,8 @@ func (n *node) standInArguments(id podID, a *admission, volumes []string) (args,
 
 func (n *node) standInRoot(uid string) string { return filepath.Join(n.cfg.podDir(uid), "stand-in") }
 
-// mountStandInRoot mounts the pod's disk directories and socket, and the directory of the program.
-func (n *node) mountStandInRoot(id podID, a *admission) error {
+// mountStandInRoot mounts the disk directories of the volumes, the pod's socket, and the directory of the program.
+func (n *node) mountStandInRoot(id podID, a *admission, volumes []string) error {
 	if err := errors.Join(n.removeStandInRoot(id.UID), os.Mkdir(n.standInRoot(id.UID), 0o700)); err != nil {
 		return err
 	}
@@ -182,11 +182,19 @@ func (n *node) mountStandInRoot(id podID, a *admission) error {
 		return err
 	}
 	defer root.Close()
-	trees, err := n.disks.openDisks(id, a)
-	if err != nil {
-		return err
-	}
+	var trees []host.Tree
 	defer func() { closeTrees(trees) }()
+	// A mount that has become remote does not need its directory, whose disk has failed.
+	needed := admission{Volumes: slices.DeleteFunc(slices.Clone(a.Volumes), func(v admitted) bool {
+		return !slices.Contains(volumes, v.Volume) || n.isRemote(id, v)
+	})}
+	for _, name := range needed.disks() {
+		dir, err := n.disks.openDisk(id.Namespace, name, false)
+		if err != nil {
+			return err
+		}
+		trees = append(trees, host.Tree{Name: name, Dir: dir, Flags: host.NoSUID | host.NoDev | host.NoExec})
+	}
 	for name, path := range map[string]string{"run": n.runDir(id.UID), "bin": filepath.Dir(n.cfg.Sidecar)} {
 		dir, err := host.Root(path)
 		if err != nil {

@@ -74,6 +74,36 @@ func TestStandIn(t *testing.T) {
 		})
 	}
 
+	t.Run("another volume has records in the same journal", func(t *testing.T) {
+		r := newRig(t, withStandIn)
+		start := func() (*corev1.Pod, *process) {
+			p := r.api.pod("default", "db-0", "n1", []string{"data", "logs"}, func(p *corev1.Pod) {
+				p.Spec.InitContainers[0].Args = []string{"sidecar", "--mode=node", "--volume=" + flagOf("data") + ext4Flag, "--volume=" + flagOf("logs")}
+			})
+			require.NoError(t, r.publishMount(p, "logs"))
+			r.publishAll(p)
+			s := r.sidecar(p, "data", "logs")
+			r.diskAt(r.target(p, "data"))
+			return p, s
+		}
+		files := map[string][]byte{"logs": []byte("a record"), "data": bytes.Repeat(unsynced, 48)} // enough for a checkpoint
+		old, s := start()
+		for volume, content := range files {
+			require.NoError(t, os.WriteFile(filepath.Join(r.target(old, volume), "file"), content, 0o600))
+		}
+		s.kill()
+		r.eventually("the mounts are unserved", func() bool { return r.metric("remora_node_unserved_mounts") == 2 })
+		r.unpublish(old, "logs", "data", "remora-disks")
+
+		next, _ := start()
+		for volume, want := range files {
+			content, err := r.read(filepath.Join(r.target(next, volume), "file"))
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(want, content), "the file in %s has other content", volume)
+		}
+		r.unpublish(next, "logs", "data", "remora-disks")
+	})
+
 	t.Run("a raw device", func(t *testing.T) {
 		r := newRig(t, withStandIn)
 		open := func(p *corev1.Pod) (*process, *os.File) {
