@@ -28,7 +28,7 @@ func Jailed(ctx context.Context, root string, uid int, program string, args ...s
 // EnterJail replaces this process with the program of Jailed. It returns only after an error.
 func EnterJail(args []string) error {
 	if len(args) < 3 {
-		return fmt.Errorf("arguments %q; allowed: ROOT UID PROGRAM [ARGUMENT]...", args)
+		return fmt.Errorf("arguments %q; allowed: a root directory, a UID, a program and its arguments", args)
 	}
 	uid, err := strconv.Atoi(args[1])
 	if err != nil || uid <= 0 {
