@@ -1,6 +1,7 @@
 package block
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -43,6 +44,12 @@ func AdoptRaw(target, volume string, log *slog.Logger) *Disk {
 
 // Raw reports whether the pod gets the device itself.
 func (d *Disk) Raw() bool { return d.raw }
+
+// Clean reports whether this is a raw disk that is known to have nothing to write back. It needs no sidecar,
+// and is always false before Linux 6.5.
+func (d *Disk) Clean(ctx context.Context) bool {
+	return d.raw && d.inTurn(ctx, func() error { return d.run(Request{Op: opClean}) }) == nil
+}
 
 // IsRaw reports whether a raw disk is mounted at target, completely or in part.
 func IsRaw(target string) bool {

@@ -22,6 +22,8 @@ func (j job) runRaw() error {
 		return j.withDevice(j.expose)
 	case Sync, Unmount:
 		return j.withDevice((*os.File).Sync)
+	case opClean:
+		return j.withDevice(requireClean)
 	}
 	return fmt.Errorf("operation %q does not apply to a raw disk; allowed: mount, sync, unmount", j.Op)
 }
@@ -33,6 +35,16 @@ func (j job) withDevice(work func(device *os.File) error) error {
 	}
 	defer device.Close()
 	return work(device)
+}
+
+func requireClean(device *os.File) error {
+	var pages unix.Cachestat_t
+	if err := unix.Cachestat(uint(device.Fd()), &unix.CachestatRange{}, &pages, 0); err != nil {
+		return os.NewSyscallError("cachestat", err)
+	} else if n := pages.Dirty + pages.Writeback; n > 0 {
+		return fmt.Errorf("%d pages are not written back", n)
+	}
+	return nil
 }
 
 func (j job) openRawBacking() (_ *os.File, readOnly bool, _ error) {

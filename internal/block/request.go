@@ -28,6 +28,7 @@ const (
 	opCheck  Op = "check"
 
 	opWriteBack Op = "write-back"
+	opClean     Op = "clean"
 )
 
 // Request describes one operation on a disk.

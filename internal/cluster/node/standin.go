@@ -35,7 +35,8 @@ const standInStartBudgets = 3
 // mayBeDirty reports whether a mount is a disk whose page cache may have data that can still be written back.
 // The caller holds pod.live.
 func (s *serving) mayBeDirty() bool {
-	return s.mount.Block() && s.served && !s.aborted && !s.settled && !s.mount.Orphan() && block.Attached(s.mount.Target())
+	return s.mount.Block() && s.served && !s.aborted && !s.settled && !s.mount.Orphan() && !s.mount.DeviceLost() &&
+		block.Attached(s.mount.Target())
 }
 
 // startWriteBack runs writeBackUnserved in the background, unless it is running. The caller holds p.live.
@@ -72,7 +73,9 @@ func (n *node) writeBackUnserved(p *pod) {
 		}
 	}
 	p.live.Unlock()
-	if len(dirty) > 0 {
+	brief, cancel := context.WithTimeout(n.ctx, n.cfg.EndBudget/5)
+	defer cancel()
+	if maps.DeleteFunc(dirty, func(_ string, s *serving) bool { return s.mount.Clean(brief) }); len(dirty) > 0 {
 		n.writeBackWithStandIn(p, dirty)
 	}
 	p.live.Lock()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/internal/block"
@@ -105,7 +106,7 @@ func TestStandIn(t *testing.T) {
 	})
 
 	t.Run("a raw device", func(t *testing.T) {
-		r := newRig(t, withStandIn)
+		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, waitTimeout })
 		open := func(p *corev1.Pod) (*process, *os.File) {
 			s := r.startClaimPod(p)
 			r.eventually("the device has its size", func() bool { size, _ := block.RawSize(r.target(p, pvName)); return size > 0 })
@@ -125,12 +126,19 @@ func TestStandIn(t *testing.T) {
 		next := r.claimPod(old.Name, "n1")
 		next.Spec.Containers = old.Spec.Containers
 		r.api.put(podPath(next.Namespace, next.Name), next)
-		_, device = open(next)
+		s, device = open(next)
 		content := make([]byte, len(unsynced))
 		_, err = device.ReadAt(content, 0)
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(unsynced, content), "the device has other content")
+		s.kill()
+		r.eventually("the mount is unserved", func() bool { return r.metric("remora_node_unserved_mounts") == 1 })
+		standIns := 2.0
+		if unix.Cachestat(uint(device.Fd()), &unix.CachestatRange{}, &unix.Cachestat_t{}, 0) == nil {
+			standIns = 1 // the plugin can see that the device is clean
+		}
 		r.unpublish(next, pvName, "remora-disks")
+		require.InDelta(t, standIns, r.metric("remora_node_stand_ins_total"), 0)
 	})
 
 	t.Run("it is confined, and its failure is reported", func(t *testing.T) {
