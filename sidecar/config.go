@@ -61,8 +61,8 @@ type Config struct {
 	Volumes   []spec.Volume // the pod's annotated volumes; none for a keeper
 	Claims    bool          // also serve the pod's claims, which the node plugin lists; for ModeNode
 	Keeper    bool          // serve only replicas of other pods' volumes
-	// StandIn lists the disks of a pod whose own sidecar is gone for good. The process serves only these,
-	// and mounts none, so that the node plugin can write them back.
+	// StandIn lists volumes of a pod whose own sidecar is gone for good. The process serves only these,
+	// and mounts no disk, so that the node plugin can write them back.
 	StandIn []string
 	// Identity is the file:DIR of the certificate for connections to other nodes. In dev mode, a
 	// sidecar without it can serve only single-replica volumes.

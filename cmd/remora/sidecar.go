@@ -116,7 +116,7 @@ These standard OpenTelemetry variables configure the export of traces and metric
 		"volume to serve: name=NAME,size=BYTES,class=CLASS,replicas=N,sealing=on|off,trace=TRACE[,fs=ext4|xfs]"+
 			"[,KEY=VALUE]... (repeatable)")
 	f.BoolVar(&cfg.Claims, "claims", false, "also serve the pod's PersistentVolumeClaims of Remora's StorageClasses (node mode)")
-	f.StringSliceVar(&cfg.StandIn, "stand-in", nil, "serve only the disks of these `VOLUMES`, for the write-back "+
+	f.StringSliceVar(&cfg.StandIn, "stand-in", nil, "serve only these `VOLUMES`, for the write-back "+
 		"after the pod's own sidecar has exited; the node plugin sets it")
 	f.Uint32Var(&cfg.FSGroup, "fs-group", 0, "the pod's fsGroup, applied to every file in its volumes; "+
 		spec.FSGroupPolicyVariable+" holds its fsGroupChangePolicy")

@@ -41,7 +41,7 @@
     VolumeStranded: The nodes have an earlier volume with this name, whose object was lost. [Adopt or abandon it](../operate/operations.md#recover-from-a-lost-etcd).
     VolumeBusy: Like a Multi-Attach error of other drivers. Another pod uses the volume, and this pod [cannot share it](../use/persistent-volume-claims.md#same-node-claims). Wait for that pod to end, or stop it. If a rollout hangs, use the strategy `Recreate`.
     VolumeWritingBack: The previous pod has ended, and its node is still [writing its disk back](../use/block.md#shutdown-failures-and-snapshots). Wait, for 5 minutes at most.
-    WriteBackFailed: The disk of a pod that ended could not be [written back](../use/block.md#shutdown-failures-and-snapshots), for example without a quorum. Synced data is intact. Check the files that the pod wrote last.
+    WriteBackFailed: The dirty pages of a pod that ended could not be [written back](../use/block.md#shutdown-failures-and-snapshots), for example without a quorum. Synced data is intact. Check the files that the pod wrote last.
     FSGroupNotApplied: Another pod was using the claim when this pod started, so the files keep their group. Stop all pods of the claim, and start this one first.
     SELinuxLevelDiffers: The pods of a same-node claim have different [SELinux levels](../start/install.md#selinux), so the first loses access to the volume if SELinux is enforcing. Give them the same level, and recreate them.
     ReplicaMoving: The replica on the pod's node is finishing a [move to another disk](../operate/placement.md#move-a-replica). Wait.

@@ -224,7 +224,7 @@ func (ad *admitter) acquireSlot(ctx context.Context, id acquirer, s *slot, want 
 		granted := admitted{Volume: v.Name, Name: o.Name, Size: max(v.Size, o.Spec.Size), Disk: disks[i], Local: isLocal(v),
 			Block: v.Mode == spec.ModeBlock, StartsEmpty: v.Bucket.From == "", Remote: s.isRemote(i), OwnerSettings: ad.settingsIfRemote(v),
 			DeclinedSize: declined[i]}
-		if granted.Block {
+		if !granted.Local {
 			granted.Settings = podsocket.NewClaim(want[i])
 		}
 		if o, err = ad.acquireAs(ctx, id, o, granted, s.remote[i]); err != nil {

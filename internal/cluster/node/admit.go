@@ -51,7 +51,7 @@ type admitted struct {
 	// shared across nodes. OwnerSettings is not empty if it may get one.
 	Remote        bool   `json:"remote,omitempty"`
 	OwnerSettings string `json:"ownerSettings,omitempty"`
-	// Settings is what the sidecar's arguments say about an annotated block volume. A stand-in needs it after
+	// Settings is what the sidecar's arguments say about an annotated volume. A stand-in needs it after
 	// the pod is gone.
 	Settings podsocket.Claim `json:"settings,omitzero"`
 }

@@ -48,7 +48,7 @@ type Config struct {
 	// WriteBackWait is how long a pod waits for the disk of a pod that has ended to be written back. Zero means 5
 	// minutes.
 	WriteBackWait time.Duration
-	// Sidecar is the path of the static binary remora, which serves the disks of pods whose sidecars were killed.
+	// Sidecar is the path of the static binary remora, which serves the volumes of pods whose sidecars were killed.
 	// Empty disables that.
 	Sidecar string
 	// Linger is how long a stopping plugin waits for sidecars that are restarting. Zero means 15

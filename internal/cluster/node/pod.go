@@ -74,7 +74,7 @@ type serving struct {
 	now     bool      // a sidecar is serving the mount now
 	since   time.Time // when a sidecar last started or stopped serving
 	aborted bool      // the connection was aborted, and no sidecar has a new one yet
-	settled bool      // writeBackUnserved has dealt with the disk
+	settled bool      // writeBackUnserved has dealt with the mount
 }
 
 func newPod(id podID) *pod {

@@ -75,7 +75,7 @@ func (ad *admitter) isWritingBack(ctx context.Context, o *v1alpha1.VolumeObject)
 		p.live.Lock()
 		defer p.live.Unlock()
 		// Any disk of the pod counts, because a sidecar exits when one of its volumes is fenced.
-		return slices.ContainsFunc(slices.Collect(maps.Values(p.serving)), (*serving).mayBeDirty)
+		return slices.ContainsFunc(slices.Collect(maps.Values(p.serving)), (*serving).hasAttachedDisk)
 	} else if o.PodNode() == ad.cfg.Node || !volume.MayWriteBack(o) {
 		return false
 	}

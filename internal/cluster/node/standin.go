@@ -25,18 +25,24 @@ import (
 	"github.com/remora-storage/remora/webhook/spec"
 )
 
-// The kubelet may kill a sidecar before the kernel has written back the dirty pages of its disks. The plugin
-// still has the FUSE connections, and runs a stand-in: a sidecar that uses the pod's socket and disk
+// The kubelet may kill a sidecar before the kernel has written back the dirty pages of disks and mapped files. The
+// plugin still has the FUSE connections, and runs a stand-in: a sidecar that uses the pod's socket and disk
 // directories until the write-back has ended. For its peers, that is a restart of the pod's sidecar.
 
-// standInStartBudgets is the multiple of EndBudget within which a stand-in must serve a disk.
+// standInStartBudgets is the multiple of EndBudget within which a stand-in must serve a volume. The
+// write-back of mapped files, whose dirty pages the kernel keeps few, gets as long again.
 const standInStartBudgets = 3
 
-// mayBeDirty reports whether a mount is a disk whose page cache may have data that can still be written back.
+// canWriteBack reports whether applications have used a mount, and its connection is still open. The caller
+// holds pod.live.
+func (s *serving) canWriteBack() bool {
+	return s.served && !s.aborted && !s.settled && !s.mount.Orphan() && !s.mount.DeviceLost()
+}
+
+// hasAttachedDisk reports whether the page cache above a mount's disk may have data that can be written back.
 // The caller holds pod.live.
-func (s *serving) mayBeDirty() bool {
-	return s.mount.Block() && s.served && !s.aborted && !s.settled && !s.mount.Orphan() && !s.mount.DeviceLost() &&
-		block.Attached(s.mount.Target())
+func (s *serving) hasAttachedDisk() bool {
+	return s.mount.Block() && s.canWriteBack() && block.Attached(s.mount.Target())
 }
 
 // startWriteBack runs writeBackUnserved in the background, unless it is running. The caller holds p.live.
@@ -45,9 +51,10 @@ func (n *node) startWriteBack(p *pod) {
 		return
 	}
 	p.settling = true
+	running := !p.ended
 	n.background.Go(func() {
 		p.mu.Lock()
-		n.writeBackUnserved(p)
+		n.writeBackUnserved(p, running)
 		p.mu.Unlock()
 		p.live.Lock()
 		p.settling = false
@@ -56,19 +63,20 @@ func (n *node) startWriteBack(p *pod) {
 	})
 }
 
-// writeBackUnserved writes back the disks of a pod whose sidecar is gone for good. It makes one attempt for
-// each disk. The caller holds p.mu.
-func (n *node) writeBackUnserved(p *pod) {
+// writeBackUnserved makes one attempt to write back the mounts of a pod whose sidecar is gone for good. Mapped
+// files can be dirty only if containers are running, because an exit waits for them. The caller holds p.mu.
+func (n *node) writeBackUnserved(p *pod, running bool) {
 	unserved, dirty := []*serving{}, map[string]*serving{}
 	p.live.Lock()
 	for volume, s := range p.serving {
-		if s.now || !s.mount.Block() {
+		if s.now {
 			continue
 		}
 		unserved = append(unserved, s)
 		v, _ := p.admission.Load().byVolume(volume)
 		hasSettings := v.Settings.Flag != "" || v.Claim.PV != "" // an older plugin has saved none
-		if n.cfg.Sidecar != "" && !v.readOnly() && !v.Claim.ReadOnly && hasSettings && s.mayBeDirty() {
+		mayBeDirty := s.hasAttachedDisk() || running && !s.mount.Block() && s.canWriteBack()
+		if n.cfg.Sidecar != "" && !v.readOnly() && !v.Claim.ReadOnly && hasSettings && mayBeDirty {
 			dirty[volume] = s
 		}
 	}
@@ -85,22 +93,26 @@ func (n *node) writeBackUnserved(p *pod) {
 	}
 }
 
-func (n *node) writeBackWithStandIn(p *pod, disks map[string]*serving) {
-	volumes := slices.Sorted(maps.Keys(disks))
+func (n *node) writeBackWithStandIn(p *pod, mounts map[string]*serving) {
+	volumes := slices.Sorted(maps.Keys(mounts))
 	n.metrics.standIns.Inc()
-	n.cfg.Logger.Info("starting a stand-in to write disks back", "namespace", p.id.Namespace, "pod", p.id.Name, "volumes", volumes)
+	n.cfg.Logger.Info("starting a stand-in to write volumes back", "namespace", p.id.Namespace, "pod", p.id.Name, "volumes", volumes)
 	ctx, stop := context.WithCancelCause(n.ctx)
 	var process, writers sync.WaitGroup
 	defer process.Wait()
 	defer stop(nil)
 	process.Go(func() { stop(fmt.Errorf("the stand-in for the sidecar has exited: %w", n.runStandIn(ctx, p, volumes))) })
-	for volume, s := range disks {
+	for volume, s := range mounts {
 		writers.Go(func() {
 			_, span := n.spans.Start(ctx, "node.write_back", trace.WithAttributes(semconv.K8SNamespaceName(p.id.Namespace),
 				semconv.K8SPodName(p.id.Name), semconv.K8SVolumeName(volume)))
 			err := n.awaitServed(ctx, p, s)
-			if err == nil {
+			if err == nil && s.mount.Block() {
 				err = writeBack(s.mount, n.cfg.EndBudget)
+			} else if err == nil {
+				limited, cancel := context.WithTimeout(ctx, standInStartBudgets*n.cfg.EndBudget)
+				defer cancel()
+				err = block.WriteBack(limited, s.mount.Target())
 			}
 			n.reportLoss(p, volume, err)
 			telemetry.End(span, err)

@@ -105,6 +105,38 @@ func TestStandIn(t *testing.T) {
 		r.unpublish(next, "logs", "data", "remora-disks")
 	})
 
+	t.Run("a mapped file", func(t *testing.T) {
+		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, 5*time.Second })
+		start := func() (*corev1.Pod, *process) {
+			p := r.api.pod("default", "db-0", "n1", []string{"data", "idle"}, nil)
+			require.NoError(t, r.publishMount(p, "idle"))
+			r.publishAll(p)
+			return p, r.sidecar(p, "data", "idle")
+		}
+		old, s := start()
+		require.NoError(t, os.WriteFile(filepath.Join(r.target(old, "idle"), "file"), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(r.target(old, "data"), "file"), []byte("before"), 0o600))
+		file, err := os.OpenFile(filepath.Join(r.target(old, "data"), "file"), os.O_RDWR, 0)
+		require.NoError(t, err)
+		defer file.Close()
+		mapping, err := unix.Mmap(int(file.Fd()), 0, len("before"), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
+		require.NoError(t, err)
+		s.kill()
+		r.eventually("the mounts are unserved", func() bool { return r.metric("remora_node_unserved_mounts") == 2 })
+		copy(mapping, "stored")
+		r.terminate(old)
+		r.eventually("the mounts are aborted", func() bool { return r.metric("remora_node_aborted_mounts_total") == 2 })
+		require.NoError(t, unix.Munmap(mapping))
+		r.unpublish(old, "idle", "data", "remora-disks")
+
+		next, _ := start()
+		content, err := r.read(filepath.Join(r.target(next, "data"), "file"))
+		require.NoError(t, err)
+		require.Equal(t, "stored", string(content))
+		require.Zero(t, r.metric("remora_node_failed_write_backs_total"))
+		r.unpublish(next, "idle", "data", "remora-disks")
+	})
+
 	t.Run("a raw device", func(t *testing.T) {
 		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, waitTimeout })
 		open := func(p *corev1.Pod) (*process, *os.File) {

@@ -49,7 +49,7 @@ func (n *node) watchPod(ctx context.Context, p *pod) {
 		}
 		ending := p.ending && !shared
 		switch {
-		case ending && (p.ended || waited > budget) && s.mount.Block() && !s.settled:
+		case ending && !s.settled && (p.ended && s.mount.Block() || waited > budget):
 			n.startWriteBack(p)
 		case p.ended && !shared:
 			n.closeExited(p, s)

@@ -42,16 +42,16 @@ func (n *node) reportLoss(p *pod, volume string, err error) {
 	}
 	n.metrics.failedWriteBacks.Inc()
 	n.cfg.Logger.Warn(writeBackFailed, "namespace", p.id.Namespace, "pod", p.id.Name, "volume", volume, "err", err)
-	n.events.podEvent(p.id, true, "WriteBackFailed", fmt.Sprintf("volume %s was closed before its disk was written back: %v. "+
+	n.events.podEvent(p.id, true, "WriteBackFailed", fmt.Sprintf("volume %s was closed before its dirty pages were written back: %v. "+
 		"Synced data is intact, and other data may be lost", volume, err))
 }
 
-const writeBackFailed = "cannot write a block volume back; data that was not synced is lost"
+const writeBackFailed = "cannot write a volume back; data that was not synced is lost"
 
 // endMount removes a pod's mount, after a write-back. The caller holds p.mu.
 func (n *node) endMount(p *pod, volume string) error {
 	if p.mounts[volume].mount.Block() {
-		n.writeBackUnserved(p)
+		n.writeBackUnserved(p, false)
 	}
 	p.live.Lock()
 	s := p.serving[volume]

@@ -32,6 +32,26 @@ const (
 // dirtyInodes matches the statistics of a backing device that has inodes with dirty pages.
 var dirtyInodes = regexp.MustCompile(`(?m)^b_(dirty|io|more_io): +[1-9]`)
 
+// pagesInFlight matches the statistics of a backing device that is writing pages back.
+var pagesInFlight = regexp.MustCompile(`(?m)^BdiWriteback: +[1-9]`)
+
+// Clean reports whether the kernel is known to have nothing to write back to the mount. It needs no sidecar.
+func (m *Mount) Clean(ctx context.Context) bool {
+	m.mu.Lock()
+	disk, connection := m.disk, m.connection
+	m.mu.Unlock()
+	if disk != nil {
+		return disk.Clean(ctx)
+	}
+	stats, err := openBDIStats(connection)
+	if err != nil {
+		return false
+	}
+	defer stats.Close()
+	text, err := io.ReadAll(stats)
+	return err == nil && !dirtyInodes.Match(text) && !pagesInFlight.Match(text)
+}
+
 // startWriteback writes back the mapped pages of c's volume until c is released.
 func (s *Server) startWriteback(ctx context.Context, c *conn, m *Mount) {
 	if m.opts.Block || m.opts.ReadOnly || c.stopWriteback != nil {

@@ -1,7 +1,6 @@
 package holder
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -23,14 +22,6 @@ func (m *Mount) DeviceLost() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.raw && m.lost
-}
-
-// Clean is block.Disk.Clean. It is false if the mount has no disk.
-func (m *Mount) Clean(ctx context.Context) bool {
-	m.mu.Lock()
-	disk := m.disk
-	m.mu.Unlock()
-	return disk != nil && disk.Clean(ctx)
 }
 
 // IsDeviceLost reports whether Attach has failed because the device of a raw disk is lost.

@@ -41,7 +41,9 @@ func EnterJail(args []string) error {
 	}{
 		{"chroot", func() error { return unix.Chroot(args[0]) }},
 		{"chdir", func() error { return unix.Chdir("/") }},
-		{"mount /proc", func() error { return unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "") }},
+		{"mount /proc", func() error {
+			return unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
+		}},
 		{"setgroups", func() error { return syscall.Setgroups(nil) }},
 		{"setgid", func() error { return syscall.Setgid(uid) }},
 		{"setuid", func() error { return syscall.Setuid(uid) }},
