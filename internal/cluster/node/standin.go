@@ -29,9 +29,9 @@ import (
 // plugin still has the FUSE connections, and runs a stand-in: a sidecar that uses the pod's socket and disk
 // directories until the write-back has ended. For its peers, that is a restart of the pod's sidecar.
 
-// standInStartBudgets is the multiple of EndBudget within which a stand-in must serve a volume. The
-// write-back of mapped files, whose dirty pages the kernel keeps few, gets as long again.
-const standInStartBudgets = 3
+// standInPatience is how long a stand-in may take to start, or make no progress. It has only the plugin's small
+// share of the CPU, and sidecars are typically killed on nodes that are overloaded.
+func (c *Config) standInPatience() time.Duration { return 12 * c.EndBudget }
 
 // canWriteBack reports whether applications have used a mount, and its connection is still open. The caller
 // holds pod.live.
@@ -108,9 +108,9 @@ func (n *node) writeBackWithStandIn(p *pod, mounts map[string]*serving) {
 				semconv.K8SPodName(p.id.Name), semconv.K8SVolumeName(volume)))
 			err := n.awaitServed(ctx, p, s)
 			if err == nil && s.mount.Block() {
-				err = writeBack(s.mount, n.cfg.EndBudget)
+				err = writeBack(ctx, s.mount, n.cfg.standInPatience())
 			} else if err == nil {
-				limited, cancel := context.WithTimeout(ctx, standInStartBudgets*n.cfg.EndBudget)
+				limited, cancel := context.WithTimeout(ctx, n.cfg.standInPatience())
 				defer cancel()
 				err = block.WriteBack(limited, s.mount.Target())
 			}
@@ -122,7 +122,7 @@ func (n *node) writeBackWithStandIn(p *pod, mounts map[string]*serving) {
 }
 
 func (n *node) awaitServed(ctx context.Context, p *pod, s *serving) error {
-	limit := standInStartBudgets * n.cfg.EndBudget
+	limit := n.cfg.standInPatience()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the volume could not be opened within %v", limit))
 	defer cancel()
 	for backoff.Sleep(ctx, 10*time.Millisecond) {

@@ -106,7 +106,7 @@ func TestStandIn(t *testing.T) {
 	})
 
 	t.Run("a mapped file", func(t *testing.T) {
-		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, 5*time.Second })
+		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, 2*time.Second })
 		start := func() (*corev1.Pod, *process) {
 			p := r.api.pod("default", "db-0", "n1", []string{"data", "idle"}, nil)
 			require.NoError(t, r.publishMount(p, "idle"))
@@ -174,7 +174,7 @@ func TestStandIn(t *testing.T) {
 	})
 
 	t.Run("it is confined, and its failure is reported", func(t *testing.T) {
-		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, 2*time.Second })
+		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, time.Second })
 		p := r.killedWithDirtyFile(unsynced)
 		r.api.failing(func(_, path string) int { // the stand-in then waits
 			if path == volumePath(p.Namespace, "data-db-0") {

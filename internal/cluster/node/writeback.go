@@ -22,11 +22,11 @@ import (
 
 // writeBack flushes and unmounts a block volume that is about to be closed. It stops when the
 // disk stalls for limit.
-func writeBack(m *holder.Mount, limit time.Duration) error {
+func writeBack(ctx context.Context, m *holder.Mount, limit time.Duration) error {
 	if !m.Block() {
 		return nil
 	}
-	ctx, stop := m.UntilStalled(context.Background(), limit)
+	ctx, stop := m.UntilStalled(ctx, limit)
 	defer stop()
 	// ErrBusy means that all data was written, and only the unmount failed.
 	if err := m.Unmount(ctx); !errors.Is(err, holder.ErrBusy) {
@@ -58,7 +58,7 @@ func (n *node) endMount(p *pod, volume string) error {
 	served := s != nil && s.now && !s.settled
 	p.live.Unlock()
 	if served {
-		n.reportLoss(p, volume, writeBack(s.mount, n.cfg.EndBudget))
+		n.reportLoss(p, volume, writeBack(context.Background(), s.mount, n.cfg.EndBudget))
 	}
 	if s != nil && s.mount.Raw() {
 		n.loseShares(s.mount)
@@ -86,7 +86,7 @@ func detachAbandoned(dir string, limit time.Duration, log *slog.Logger) error {
 		} else if err != nil {
 			return err
 		}
-		if err := writeBack(m, limit); err != nil {
+		if err := writeBack(context.Background(), m, limit); err != nil {
 			log.Warn(writeBackFailed, "mount", m.Target(), "err", err)
 		}
 		if err := m.Close(); err != nil {
