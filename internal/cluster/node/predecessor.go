@@ -54,7 +54,6 @@ func (n *node) releaseDisks(ctx context.Context) {
 			}
 			if err := n.replicas.Ledger().Modify(ctx, r.Object.Namespace, r.Object.Name, release); err != nil && ctx.Err() == nil {
 				n.cfg.Logger.Warn("cannot record that a disk is unmounted, retrying", "namespace", r.Object.Namespace, "volume", r.Object.Name, "err", err)
-				break
 			}
 		}
 	}
