@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/remora-storage/remora/volume"
 )
@@ -107,10 +108,7 @@ func TestSidecarIsKilledBeforeTheWriteBack(t *testing.T) {
 	for i, step := range []struct{ deletion, next string }{{"--force", "n3"}, {"--now", "n2"}, {"--force", "n2"}} {
 		old, next := s.ready(fmt.Sprint("pod-", i)), fmt.Sprint("pod-", i+1)
 		sums := s.inPod(old.Name, "head -c 16777216 /dev/urandom | tee /data/file /disk | md5sum")
-		for _, process := range s.processes(old, "remora") {
-			pid, _, _ := strings.Cut(process, " ")
-			s.nodeShell(old.Spec.NodeName, "kill -STOP "+pid)
-		}
+		s.suspendSidecar(old)
 		s.kubectl("delete", "pod", old.Name, step.deletion, "--wait=false")
 		s.apply(pod(next, step.next))
 		s.ready(next)
@@ -121,6 +119,42 @@ func TestSidecarIsKilledBeforeTheWriteBack(t *testing.T) {
 		return !strings.Contains(s.kubectl("get", "volumes.remora.dev", "-o", "yaml"), volume.AnnotationMountedBy)
 	})
 	require.Empty(t, s.kubectl("get", "events", "--field-selector=reason=WriteBackFailed", "-o", "name"))
+}
+
+// TestWriteBackOverColdData makes the kubelet kill the sidecars of ext4 and XFS. Their dirty pages replace
+// data that is only in the bucket, and exceed the limit for local data several times.
+func TestWriteBackOverColdData(t *testing.T) {
+	parallel(t)
+	for _, kind := range coldKinds {
+		if !kind.block {
+			continue
+		}
+		t.Run(kind.name, func(t *testing.T) {
+			parallel(t)
+			_, s := newColdSpace(t, "evictAbove: 16Mi,")
+			old, _ := s.startCold(kind)
+			s.writeRandom(old.Name, "/data/cold", 48)
+			s.awaitCold(old.Name, 32*mebibyte)
+			const checksums = "md5sum /data/cold /data/new"
+			sums := s.inPod(old.Name, `head -c 167772160 /dev/urandom >/data/new
+				for i in $(seq 0 47); do echo $i | dd of=/data/cold bs=1M seek=$i conv=notrunc 2>/dev/null; done; `+checksums)
+			s.suspendSidecar(old)
+			s.kubectl("delete", "pod", old.Name, "--now", "--wait=false")
+			s.until("the next pod", func() bool { next := s.pod(old.Name); return next != nil && next.UID != old.UID })
+			s.ready(old.Name)
+			require.Equal(t, sums, s.inPod(old.Name, checksums))
+			require.Empty(t, s.kubectl("get", "events", "--field-selector=reason=WriteBackFailed", "-o", "name"))
+		})
+	}
+}
+
+// suspendSidecar stops the processes of a pod's sidecar with SIGSTOP.
+func (s *space) suspendSidecar(p *corev1.Pod) {
+	s.t.Helper()
+	for _, process := range s.processes(p, "remora") {
+		pid, _, _ := strings.Cut(process, " ")
+		s.nodeShell(p.Spec.NodeName, "kill -STOP "+pid)
+	}
 }
 
 // diskOperations returns how often a pod's sidecar has completed an operation on its disks.

@@ -42,6 +42,26 @@ func (r *rig) killedWithDirtyFile(content []byte) *corev1.Pod {
 	return p
 }
 
+// stalledStandIn terminates a pod whose Volume cannot be read, so that its stand-in waits. It returns the
+// stand-in's directory in /proc.
+func (r *rig) stalledStandIn(p *corev1.Pod) (proc string) {
+	r.api.failing(func(_, path string) int {
+		if path == volumePath(p.Namespace, "data-db-0") {
+			return http.StatusServiceUnavailable
+		}
+		return 0
+	})
+	r.terminate(p)
+	r.eventually("the stand-in runs", func() bool {
+		return slices.ContainsFunc(childrenOf(r.plugin), func(pid int) bool {
+			proc = fmt.Sprint("/proc/", pid)
+			arguments, _ := os.ReadFile(proc + "/cmdline") // the process may have ended
+			return bytes.HasPrefix(arguments, []byte("/bin/remora\x00sidecar"))
+		})
+	})
+	return proc
+}
+
 func TestStandIn(t *testing.T) {
 	longtest.Skip(t)
 	needFUSE(t)
@@ -176,21 +196,7 @@ func TestStandIn(t *testing.T) {
 	t.Run("it is confined, and its failure is reported", func(t *testing.T) {
 		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, time.Second })
 		p := r.killedWithDirtyFile(unsynced)
-		r.api.failing(func(_, path string) int { // the stand-in then waits
-			if path == volumePath(p.Namespace, "data-db-0") {
-				return http.StatusServiceUnavailable
-			}
-			return 0
-		})
-		r.terminate(p)
-		var proc string
-		r.eventually("the stand-in runs", func() bool {
-			return slices.ContainsFunc(childrenOf(r.plugin), func(pid int) bool {
-				proc = fmt.Sprint("/proc/", pid)
-				arguments, _ := os.ReadFile(proc + "/cmdline") // the process may have ended
-				return bytes.HasPrefix(arguments, []byte("/bin/remora\x00sidecar"))
-			})
-		})
+		proc := r.stalledStandIn(p)
 		require.Equal(t, []string{"bin", "disk-0", "proc", "run"}, names(t, proc+"/root"))
 		status, err := os.ReadFile(proc + "/status")
 		require.NoError(t, err)
@@ -200,5 +206,26 @@ func TestStandIn(t *testing.T) {
 		r.unpublish(p, "data", "remora-disks")
 		require.Empty(t, r.mounts())
 		require.InDelta(t, 1, r.metric("remora_node_failed_write_backs_total"), 0)
+	})
+
+	t.Run("it ends with the plugin, and leaves nothing behind", func(t *testing.T) {
+		r := newRig(t, func(c *node.Config) { c.Sidecar, c.EndBudget = program, time.Second })
+		old := r.killedWithDirtyFile(unsynced)
+		proc := r.stalledStandIn(old)
+		r.plugin.kill()
+		r.eventually("the stand-in has ended", func() bool {
+			arguments, _ := os.ReadFile(proc + "/cmdline") // a zombie has none
+			return len(arguments) == 0
+		})
+		r.api.failing(nil)
+		r.start()
+		r.unpublish(old, "data", "remora-disks")
+		require.Empty(t, r.mounts())
+
+		next := r.blockPod("node")
+		r.publishAll(next)
+		r.sidecar(next)
+		require.NoError(t, os.WriteFile(filepath.Join(r.diskAt(r.target(next, "data")), "file"), unsynced, 0o600))
+		r.unpublish(next, "data", "remora-disks")
 	})
 }

@@ -143,6 +143,7 @@ func TestPodsOnNodes(t *testing.T) {
 		when("class restricted", func(w *world) { w.pod("db"); restrict(w) }, db+"volume data: .*not available in namespace shop"),
 		when("refused", func(w *world) { w.warn(w.pod("db"), "NoSuitableDisk", "no disk; fix: request less") }, db+"no disk; the message suggests: request less; fix: .*NoSuitableDisk"),
 		when("busy slot", func(w *world) { w.warn(w.pod("db"), "VolumeBusy", "in use by pod a") }, db+"in use by pod a; fix: stop the other pod"),
+		when("write-back", func(w *world) { w.warn(w.pod("db"), "VolumeWritingBack", "node n2 is writing") }, db+"node n2 is writing; fix: wait, and check"),
 		when("being deleted", func(w *world) { successor(w, "n1").DeletionTimestamp = w.ago(0) }, db+"Volume data-db is being deleted; fix: to keep the data"),
 		when("replica deleted", func(w *world) { successor(w, "n1").Status.Phase = v1alpha1.VolumeDeleted }, db+".*deleted on request"),
 		when("replica elsewhere", func(w *world) { successor(w, "n2") }, db+".*only replica of Volume data-db is on node n2"),
