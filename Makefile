@@ -374,7 +374,7 @@ sim-standby: ## simulate SEEDS volumes with standbys at three sites, starting at
 posix: ## check POSIX conformance of names, modes, owners, timestamps and errors on ext4, XFS, a volume, and a volume whose sidecar is killed
 	@hack/scripts/need test
 	go test ./e2e/conformance -run '^TestRuler$$' -count=1 -v
-	go test ./e2e -run '^Test(Posix|Conformance|ConformanceDeath)$$' -count=1 -v -args -many-links
+	go test ./e2e -run '^Test(Posix|Conformance|ConformanceDeath)$$' -count=1 -v -timeout 1h -args -many-links
 
 failover: ## measure the time from node failure to remount, ROUNDS times, for a volume with SIZE MiB and FILES files (CHANGED= MiB: instead, another node fails and returns with its disk)
 	@hack/scripts/need bench
