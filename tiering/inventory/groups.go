@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -87,6 +86,15 @@ func (c *Client) Add(ctx context.Context, g Group) error {
 // or Prune continues. In a bucket that stays full, Delete frees the space and returns
 // catalogue.ErrStillListed.
 func (c *Client) Delete(ctx context.Context, name string) error {
+	listed, err := c.deleteListed(ctx, name)
+	if !listed && errors.Is(err, catalogue.ErrNoSnapshot) {
+		return c.deleteUnlisted(ctx, name, err)
+	}
+	return err
+}
+
+// deleteListed is like Delete, but does not search the catalogs of all volumes for a group that is not listed.
+func (c *Client) deleteListed(ctx context.Context, name string) (listed bool, _ error) {
 	var g *Group
 	var sources []*catalogue.Client
 	err := c.edit(ctx, func(inv *Inventory) (err error) {
@@ -105,22 +113,20 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 		g.Deleting, sources = true, opened
 		return nil
 	})
-	if g == nil && errors.Is(err, catalogue.ErrNoSnapshot) {
-		return c.deleteUnlisted(ctx, name, err)
-	} else if err != nil && (sources == nil || !errors.Is(err, bucket.ErrNoRoom)) {
-		return err
+	if err != nil && (sources == nil || !errors.Is(err, bucket.ErrNoRoom)) {
+		return g != nil, err
 	}
 	if err := c.deleteMembers(ctx, sources, g); err != nil {
-		return err
+		return true, err
 	}
 	err = c.edit(ctx, func(inv *Inventory) error {
 		inv.Groups = slices.DeleteFunc(inv.Groups, func(other Group) bool { return g.Same(&other) })
 		return nil
 	})
 	if errors.Is(err, bucket.ErrNoRoom) {
-		return fmt.Errorf("%s: %w: %w", name, catalogue.ErrStillListed, err)
+		err = fmt.Errorf("%s: %w: %w", name, catalogue.ErrStillListed, err)
 	}
-	return err
+	return true, err
 }
 
 // deleteMembers deletes the snapshots of a group. In a full bucket it makes a second pass, because
@@ -257,60 +263,4 @@ func (c *Client) Discard(ctx context.Context, g Group, volumes []Volume) error {
 		}
 	}
 	return nil
-}
-
-// Prune deletes the groups of a schedule that its retention policy does not keep, and continues
-// after errors. It neither counts nor deletes a group that local does not own. It also keeps the last
-// group that contains each local volume, because a volume without a pod is not included in newer groups.
-func (c *Client) Prune(ctx context.Context, name string, s *schedule.Schedule, local Local,
-) (deleted []string, failed error) {
-	inv, err := c.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var names, expired []string
-	var times []time.Time
-	lastWith, highest := map[pack.Volume]int{}, map[pack.Volume]pack.Number{}
-	for _, g := range inv.Groups {
-		if g.Deleting {
-			expired = append(expired, g.Name)
-		} else if g.Schedule == name && local.Owns(g) {
-			for _, m := range g.Members {
-				if m.Number >= highest[m.ID] { // the times may come from the clocks of different nodes
-					lastWith[m.ID], highest[m.ID] = len(names), m.Number
-				}
-			}
-			names, times = append(names, g.Name), append(times, g.Time)
-		}
-	}
-	kept := s.Kept(times)
-	for id, i := range lastWith {
-		_, exists := local[id]
-		kept[i] = kept[i] || exists
-	}
-	for i, name := range names {
-		if !kept[i] {
-			expired = append(expired, name)
-		}
-	}
-	return c.deleteAll(ctx, expired)
-}
-
-// deleteAll deletes the named groups, and continues after errors. It skips a group that is in use.
-func (c *Client) deleteAll(ctx context.Context, names []string) (deleted []string, _ error) {
-	var errs failures
-	for _, name := range names {
-		switch err := c.Delete(ctx, name); {
-		case err == nil:
-			deleted = append(deleted, name)
-		case errors.Is(err, catalogue.ErrNoSnapshot), errors.Is(err, ErrInUse):
-		case Managed(name) && errors.Is(err, catalogue.ErrPinned):
-		default:
-			errs.add(err)
-		}
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return deleted, errs.err()
 }

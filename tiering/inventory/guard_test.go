@@ -12,10 +12,11 @@ import (
 	"github.com/remora-storage/remora/tiering/pack"
 )
 
-func TestAContentPinsAGroupOfSeveralVolumes(t *testing.T) {
-	c, ctx := &Client{Bucket: bucket.New(faulty.New(), bucket.Config{}), Tenant: "shop"}, t.Context()
-	g := Group{Name: "monday", Time: time.Now()}
-	for _, id := range []pack.Volume{"data", "wal"} {
+// addGroup stores a snapshot of each volume, and lists them as g.
+func addGroup(t *testing.T, c *Client, g Group, volumes ...pack.Volume) {
+	ctx := t.Context()
+	g.Time = time.Now()
+	for _, id := range volumes {
 		require.NoError(t, c.Register(ctx, Volume{Name: string(id), ID: id}, ""))
 		catalog := &catalogue.Client{Bucket: c.Bucket, Volume: id}
 		begun, err := catalog.Begin(ctx, catalogue.Request{Names: 1, Admit: func(pack.Owner) error { return nil }})
@@ -27,6 +28,11 @@ func TestAContentPinsAGroupOfSeveralVolumes(t *testing.T) {
 		g.Members = append(g.Members, Member{Volume: string(id), ID: id, Number: begun.Number})
 	}
 	require.NoError(t, c.Add(ctx, g))
+}
+
+func TestAContentPinsAGroupOfSeveralVolumes(t *testing.T) {
+	c, ctx := &Client{Bucket: bucket.New(faulty.New(), bucket.Config{}), Tenant: "shop"}, t.Context()
+	addGroup(t, c, Group{Name: "monday"}, "data", "wal")
 
 	added, err := c.PinForContent(ctx, "monday", "content")
 	require.NoError(t, err)

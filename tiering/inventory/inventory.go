@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/remora-storage/remora/api/v1alpha1"
+	"github.com/remora-storage/remora/internal/backoff"
 	"github.com/remora-storage/remora/internal/readbudget"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/catalogue"
@@ -103,11 +104,15 @@ type Client struct {
 	Guard Guard
 	// Writer returns the identity with which a catalog is updated. Nil means one that belongs to no site.
 	Writer func(pack.Volume) catalogue.Writer
+	// Pruning is shared by the clients that prune concurrently. It may be nil.
+	Pruning *Pruning
 }
 
 const (
 	version = 1
 	maxSize = 16 << 20
+
+	maxConflictDelay = 10 * time.Second
 )
 
 func (c *Client) object() string { return "inventory/" + c.Tenant }
@@ -143,7 +148,8 @@ func (c *Client) read(ctx context.Context) (*Inventory, bucket.ETag, error) {
 func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error {
 	const tries = 100
 	var refusal error
-	for range tries {
+	for attempt := range tries {
+		began := time.Now()
 		inv, tag, err := c.read(ctx)
 		if err != nil {
 			return err
@@ -159,6 +165,11 @@ func (c *Client) edit(ctx context.Context, change func(*Inventory) error) error 
 		}
 		if _, refusal = c.Bucket.Replace(ctx, c.object(), tag, after); !errors.Is(refusal, bucket.ErrChanged) {
 			return refusal
+		}
+		// All workloads of a schedule write at once, and only one of the attempts that overlap succeeds.
+		delays := backoff.Exponential{First: time.Since(began), Max: maxConflictDelay, Jitter: true}
+		if !errors.Is(refusal, bucket.ErrStaleKey) && !backoff.Sleep(ctx, delays.Delay(attempt)) {
+			return ctx.Err()
 		}
 	}
 	if errors.Is(refusal, bucket.ErrStaleKey) {

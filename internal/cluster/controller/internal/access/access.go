@@ -55,6 +55,8 @@ type Client struct {
 	// Certificate authenticates the controller to node plugins.
 	Certificate tls.Certificate
 	Connections
+
+	pruning inventory.Pruning
 }
 
 // Relay returns a client for a namespace's part of the bucket of a class, through the keeper of any node
@@ -115,7 +117,7 @@ func (c *Client) Inventory(namespace, class string) *inventory.Client {
 	}
 	return &inventory.Client{Owner: owner, Class: volume.BucketRef(class).Class(),
 		Tenant: namespace, Bucket: c.Bucket(namespace, class, bucket.Config{}),
-		Guard: protection.NewGuard(c.Live, namespace),
+		Guard: protection.NewGuard(c.Live, namespace), Pruning: &c.pruning,
 		Writer: func(pack.Volume) catalogue.Writer {
 			return catalogue.Writer{Cluster: c.State().Site}
 		},
