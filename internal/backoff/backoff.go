@@ -3,7 +3,8 @@ package backoff
 
 import (
 	"context"
-	"math/rand/v2"
+	"crypto/rand"
+	"math/big"
 	"time"
 )
 
@@ -24,7 +25,9 @@ func (e Exponential) Delay(attempt int) time.Duration {
 		d = e.First << attempt
 	}
 	if e.Jitter {
-		return d/2 + rand.N(d/2+1)
+		// Simulations can seed crypto/rand, unlike the global generator of math/rand.
+		extra, _ := rand.Int(rand.Reader, big.NewInt(int64(d/2+1))) // the default reader does not fail
+		return d/2 + time.Duration(extra.Int64())
 	}
 	return d
 }
