@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/remora-storage/remora/internal/faulty"
+	"github.com/remora-storage/remora/internal/longtest"
 	"github.com/remora-storage/remora/internal/schedule"
 	"github.com/remora-storage/remora/tiering/bucket"
 	"github.com/remora-storage/remora/tiering/pack"
@@ -79,6 +80,7 @@ func pruningCost(t *testing.T, volumes, expired int) (cost float64) {
 
 // TestConcurrentPruningScales covers a schedule of many workloads, and one that is faster than its deletions.
 func TestConcurrentPruningScales(t *testing.T) {
+	longtest.Skip(t)
 	assert.Less(t, pruningCost(t, 120, 1), 2.5*pruningCost(t, 12, 1)) // the retries after conflicts grow with log n
 	assert.Less(t, pruningCost(t, 1, 50), 2*pruningCost(t, 1, 5))
 }
