@@ -52,7 +52,9 @@ func (c *Client) findOwner(isNew bool) (*link, error) {
 					c.running.Go(func() { c.dial(ctx, address, results) })
 				}
 			}
-			c.noteFailure(noOwner(addresses, failures))
+			if time.Since(began) >= lastRedial { // until then, the error of the last connection says more
+				c.noteFailure(noOwner(addresses, failures))
+			}
 		case r := <-results:
 			if r.err == nil {
 				return newLink(c.ctx, r.address, r.f, c.unusedOf, c.silence.at(r.address)), nil

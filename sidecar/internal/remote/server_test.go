@@ -163,6 +163,10 @@ func TestClientLimit(t *testing.T) {
 		limited, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		require.ErrorIs(t, extra.client.Load().AwaitOwner(limited), cachefs.ErrTooManyClients)
+		for range 3000 {
+			time.Sleep(time.Millisecond)
+			require.ErrorIs(t, extra.client.Load().Err(), cachefs.ErrTooManyClients, "also during the next attempts")
+		}
 		a.create("other", syscall.S_IFREG)
 
 		a.w.setStanding(b.name, Unlisted)
